@@ -141,7 +141,7 @@ void key_channel_prefix(struct store_key *ret, uint32_t slot, uint32_t type, str
 
 bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel)
 {
-    if (key.len < 2 + 1 + 1 || key.data[key.len - 1] != 0)
+    if (key.len < 2 + 1 + 1 || key.len > 2 + 1 + CHANNEL_ID_MAX_BYTES + 1 || key.data[key.len - 1] != 0)
         return false;
     *ret_slot = (uint32_t)key.data[0] << 8 | key.data[1];
     ret_channel->type = key.data[2];
@@ -275,7 +275,7 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     if (reader.failed)
         return false;
     const uint8_t *end = memchr(reader.at, 0, reader_left(&reader));
-    if (end == NULL)
+    if (end == NULL || end - reader.at > CHANNEL_ID_MAX_BYTES)
         return false;
     ret_channel->id = reader_bytes(&reader, (size_t)(end - reader.at));
     (void)reader_u8(&reader);
@@ -340,6 +340,8 @@ bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct
     if (reader.failed || ret_from_uid->len == 0 || reader_left(&reader) < 2)
         return false;
     ret_channel->id = reader_bytes(&reader, reader_left(&reader) - 1);
+    if (ret_from_uid->len > KEY_NAMES_MAX_BYTES || ret_channel->id.len > CHANNEL_ID_MAX_BYTES)
+        return false;
     return reader_u8(&reader) == 0 && memchr(ret_channel->id.data, 0, ret_channel->id.len) == NULL;
 }
 

@@ -305,7 +305,10 @@ bool store_raw_next(struct store_raw *raw)
     if (!raw->rows->valid)
         return false;
     struct reader fields;
-    raw->err = record_open(raw->family, raw->rows->key, raw->rows->value, &fields);
+    if (raw->rows->key.len >= KEY_MAX_BYTES)
+        raw->err = ERR_CORRUPT;
+    else
+        raw->err = record_open(raw->family, raw->rows->key, raw->rows->value, &fields);
     return raw->err == OK;
 }
 

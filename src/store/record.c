@@ -411,6 +411,14 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
     return err != OK || key_proof_parse(key, &ret->purged) ? err : ERR_CORRUPT;
 }
 
+static bool are_users_valid(struct bytes users)
+{
+    for (struct bytes name; selection_next_user(&users, &name);)
+        if (name.len == 0 || name.len > MESSAGE_FROM_UID_MAX_BYTES)
+            return false;
+    return true;
+}
+
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
@@ -425,7 +433,9 @@ static void delete_job_fields(struct codec *codec, void *row)
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
                   &job->changed_ms, &job->held_messages);
-    /* The name of a blocked user is a part of a key. */
+    codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */
+    /* The name of each user is a part of a key. A job that blocks has one user. */
+    codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }
 

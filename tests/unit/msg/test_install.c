@@ -585,7 +585,52 @@ START_TEST(rows_beyond_the_limits_are_refused)
     }
     ck_assert_int_eq(send_row(&transfer, without_ranges, 0, &fault), ERR_CORRUPT);
     ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "%s", fault.text);
+    char long_name[MESSAGE_FROM_UID_MAX_BYTES + 1];
+    memset(long_name, 'a', sizeof(long_name));
+    const struct row_delete_job jobs[] = {{.selection.from_uid = bytes_of(long_name, sizeof(long_name))},
+                                          {.origin.replaced_version = 1}};
+    for (size_t i = 0; i < ARRAY_LEN(jobs); i++) {
+        const struct store_row job = {STORE_USERS, .slot = slot, .number = 1, .kind = STORE_USERS_JOB,
+                                      .delete_job = jobs[i]};
+        ck_assert_int_eq(send_row(&transfer, job, 0, &fault), ERR_CORRUPT);
+        ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "job %zu: %s", i, fault.text);
+    }
     transfer_drop(&transfer);
+    pair_close(&pair);
+}
+END_TEST
+
+/* The row has a correct checksum. Its key would not fit into a cursor. */
+START_TEST(a_stored_key_beyond_the_limits_is_not_sent)
+{
+    struct pair pair;
+    struct msg_source *source;
+    struct why fault = {0};
+    struct buf key = BUF_INIT, value = BUF_INIT, cursor = BUF_INIT;
+    struct chunk_out out = {0};
+    bool is_done;
+    pair_open(&pair, 6, false);
+    pair_fill(&pair, ROOM, 3, false);
+    store_row_encode(&(struct store_row){STORE_CHANNELS, .slot = room_slot(), .channel = channel_of(ROOM)}, &key,
+                     &value);
+    key.len--;
+    memset(buf_extend(&key, 3000), 'x', 3000);
+    buf_put_u8(&key, 0);
+    value.len -= RECORD_CRC_BYTES;
+    record_seal(&value, STORE_CHANNELS, buf_bytes(&key));
+    struct store_batch *batch = store_batch_new(pair.leader.store);
+    store_batch_put_raw(batch, STORE_CHANNELS, buf_bytes(&key), buf_bytes(&value));
+    ck_assert_ok(store_write(pair.leader.store, batch, true, why));
+    store_batch_free(batch);
+    ck_assert_ok(msg_source_open(pair.leader.msg, room_slot(), &source, why));
+    ck_assert_int_eq(msg_source_estimate(source, 0, &(struct msg_source_estimate){0}, &fault), ERR_CORRUPT);
+    ck_assert_ok(msg_source_start(source, MSG_INSTALL_FULL, 0, why));
+    ck_assert_int_eq(msg_source_next(source, BYTES_NONE, 0, 0, &out, &cursor, &is_done, &fault), ERR_CORRUPT);
+    msg_source_close(source);
+    chunk_out_done(&out);
+    buf_done(&key);
+    buf_done(&value);
+    buf_done(&cursor);
     pair_close(&pair);
 }
 END_TEST
@@ -840,17 +885,17 @@ END_TEST
 /* Some tests run with both engines: _i 1 is RocksDB. */
 Suite *suite_install(void)
 {
-    Suite *suite =
-        UNIT_SUITE("install", 300, delta_contains_every_form_of_delete, sparse_deletes_with_equal_counts_are_told_apart,
-                   newest_deleted_and_seqs_go_on, dedup_rows_of_deleted_messages_come_along,
-                   dropped_generations_and_collected_records_go, the_table_of_nodes_comes_along,
-                   a_table_made_from_another_one_is_refused, delta_below_the_floor_is_refused,
-                   full_of_an_empty_slot_empties, crash_at_every_chunk_of_a_delta,
-                   crash_at_every_chunk_of_a_full_install, end_counts_only_with_target_counts_and_digest,
-                   bad_chunks_of_a_delta_change_nothing, rows_beyond_the_limits_are_refused,
-                   bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
-                   what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
-                   failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
+    Suite *suite = UNIT_SUITE("install", 300, delta_contains_every_form_of_delete,
+                              sparse_deletes_with_equal_counts_are_told_apart, newest_deleted_and_seqs_go_on,
+                              dedup_rows_of_deleted_messages_come_along, dropped_generations_and_collected_records_go,
+                              the_table_of_nodes_comes_along, a_table_made_from_another_one_is_refused,
+                              delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
+                              crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
+                              end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
+                              rows_beyond_the_limits_are_refused, a_stored_key_beyond_the_limits_is_not_sent,
+                              bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
+                              what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
+                              failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);
     tcase_add_loop_test(both, missed_delete_of_100_to_200_leaves_899, 0, 2);
