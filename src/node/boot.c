@@ -373,6 +373,8 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     struct boot_run run = {0};
     store_value_init(&run.value);
     enum err err = boot_bounds(node, group->slot, &run, why);
+    if (err == OK && group->state == REPLICA_REMOVING && !run.is_removed)
+        err = why_set(why, ERR_CORRUPT, "slot %u: the disk has lost the marker of the removed replica", group->slot);
     if (err == OK)
         err = boot_sizes(node, group->slot, &run, why);
     if (err == OK)
@@ -386,7 +388,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     if (err == OK) {
         boot_raft(node, group, boot, &run);
         if (group->state == REPLICA_REMOVING)
-            replica_enter(group, stored_state(&run));
+            replica_enter(group, REPLICA_REMOVED);
         else /* at startup there is no previous state, so replica_enter has no transition to check */
             group->state = stored_state(&run);
         if (group_is_alone(group))

@@ -45,7 +45,7 @@ void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_T
 /* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its log position
  * in the log.
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
- *         and those of raft_propose */
+ *         and those of command_check and raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
 /* Restarts the calls that wait for a leader, for the cluster time, or for the next measurement of the free space. */
 void route_retry_all(struct node *node);

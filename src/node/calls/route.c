@@ -34,7 +34,8 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
     if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
-    return propose(group, command_encode(command), ret_pos);
+    enum err err = command_check(command, NULL); /* its names can come from stored rows */
+    return err == OK ? propose(group, command_encode(command), ret_pos) : err;
 }
 
 /* Returns whether this leader has applied no entry beyond the log that it had at its start. Until then it may not know

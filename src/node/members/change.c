@@ -720,9 +720,7 @@ static enum err propose_table(struct node *node, const struct members *next, str
     members_encode(&buf, next);
     struct command command = {.kind = COMMAND_MEMBERS,
                               .members = {.expected_revision = next->revision - 1, .table = buf_bytes(&buf)}};
-    enum err err = command_check(&command, NULL);
-    if (err == OK)
-        err = route_propose_own(&node->groups[0], &command, ret_pos);
+    enum err err = route_propose_own(&node->groups[0], &command, ret_pos);
     buf_done(&buf);
     if (err == OK)
         node->membership->proposed = *ret_pos;
@@ -838,6 +836,8 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     struct members next = {0};
     enum err err = OK;
+    if (!members_is_live(members_find(table, node->options.id)))
+        return why_set(why, ERR_CONFLICT, "the member table does not have this node as a member");
     begin_next(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {

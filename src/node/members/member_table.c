@@ -16,6 +16,8 @@
 #include "node/members/state.h"
 #include "sys/log.h"
 
+enum { LOG_EVERY_MS = 30000 };
+
 /* ---- reading and storing --------------------------------------------------------------------- */
 
 /* Decodes what table_put has written. */
@@ -330,11 +332,29 @@ void table_set(struct node *node, struct members *table)
     follow_table(node);
 }
 
+/* Returns why no leader of this cluster can have made the table, or NULL. Rows stay forever, also those of removed
+ * members. */
+static const char *find_flaw(const struct node *node, const struct members *table)
+{
+    if (members_find(table, node->options.id) == NULL)
+        return "it lacks this node";
+    if (table->places_count > node->groups_count)
+        return "it has more slots than the cluster";
+    return NULL;
+}
+
 void table_adopt(struct node *node, struct members *table)
 {
     struct membership *membership = node->membership;
     struct why why = {0};
     if (table->revision <= membership->table.revision) {
+        members_done(table);
+        return;
+    }
+    const char *flaw = find_flaw(node, table);
+    if (flaw != NULL) {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node", "ignoring an invalid member table",
+                  "revision=%" PRIu64 " detail=%s", table->revision, LOG_QUOTED(flaw));
         members_done(table);
         return;
     }

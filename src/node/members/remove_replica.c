@@ -232,7 +232,6 @@ static void on_removed(struct group *group, enum err err, const char *text)
         node_fail(node, err, text);
         return;
     }
-    assert_in_tests(group->state == REPLICA_REMOVED); /* the state was read from the disk */
     members_config_changed(group);
     disk_report(node);
     group_touch(group);

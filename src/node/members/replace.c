@@ -126,7 +126,10 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
     const struct members_row *row = members_find(&node->membership->table, member);
     struct members next = {0};
     struct why obstacle = {0};
-    assert(row != NULL); /* the links have their members from this table */
+    if (row == NULL) {
+        (void)why_set(why, ERR_NEW_DIRECTORY, "node %u has no data, and is not in the member table", (unsigned)member);
+        return;
+    }
     if (plan(node, row, 0, &next, &obstacle) == OK)
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
     else

@@ -167,7 +167,7 @@ void table_tick(struct node *node);
 void table_from_options(const struct node *node, struct members *ret);
 /* Rereads the member table from slot 0's state, if entries were applied since the last read. */
 void table_refresh(struct node *node);
-/* Makes `table` the current table and stores it, if it is newer. Always takes ownership of its content. */
+/* Makes `table` the current table and stores it, if it is newer and fits this node. Always takes ownership of its content. */
 void table_adopt(struct node *node, struct members *table);
 /* Makes `table` the current table without storing it. Takes ownership of its content. */
 void table_set(struct node *node, struct members *table);

@@ -38,6 +38,9 @@ enum err upkeep_check_command(const struct group *group, const struct command *c
 {
     if (!group_is_only_voter(group))
         return OK;
+    struct why fault = {0};
+    if (command_check(command, &fault) != OK)
+        return why_set(why, ERR_CORRUPT, "the rows of slot %u give an invalid command: %s", group->slot, fault.text);
     struct blob *encoded = command_encode(command);
     enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);
     blob_unref(encoded);

@@ -3,7 +3,9 @@
 #include <stdio.h>
 
 #include "helpers.h"
+#include "node/calls/calls.h"
 #include "node/state/node_state.h"
+#include "node/upkeep/upkeep.h"
 
 Suite *suite_delete_job(void);
 
@@ -471,6 +473,21 @@ START_TEST(a_backlog_ends_in_steps)
 }
 END_TEST
 
+/* Jobs and retention take the names for their commands from stored rows, which an install may have brought. */
+START_TEST(a_command_with_an_invalid_stored_name_is_not_proposed)
+{
+    struct world *world = test_world(1, NULL);
+    (void)test_send(world, 1, "text");
+    struct group *group = &world_node(world, 1)->groups[0];
+    const struct command command = {
+        .kind = COMMAND_DELETE,
+        .delete_ = {.channel = test_channel("\xff"), .ranges = &(struct range){1, 1}, .ranges_count = 1}};
+    ck_assert_int_eq(upkeep_check_command(group, &command, NULL), ERR_CORRUPT);
+    ck_assert_int_eq(route_propose_own(group, &command, &(struct raft_pos){0}), ERR_BAD_CHANNEL);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_delete_job(void)
 {
     return UNIT_SUITE("delete_job", 60, a_job_is_proven_when_every_member_has_deleted,
@@ -479,5 +496,6 @@ Suite *suite_delete_job(void)
                       a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
                       a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
                       blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
-                      a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps);
+                      a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps,
+                      a_command_with_an_invalid_stored_name_is_not_proposed);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A cluster of one node on a simulated disk: writes, reads, deletes and restarts. */
 #include "helpers.h"
+#include "node/members/placement.h"
+#include "node/members/state.h"
 
 Suite *suite_single(void);
 
@@ -388,6 +390,34 @@ START_TEST(periodic_work_has_its_rows_read_again)
 }
 END_TEST
 
+START_TEST(a_table_that_no_leader_can_have_made_is_ignored)
+{
+    struct world *world = test_world(1, NULL);
+    struct node *node = world_node(world, 1);
+    for (int has_more_slots = 0; has_more_slots < 2; has_more_slots++) {
+        struct members table = {.revision = 100, .replica_count = 1};
+        members_insert(&table, has_more_slots ? 1 : 2)->state = MEMBERS_ACTIVE;
+        ck_assert(placement_plan(&table, node->groups_count + (uint32_t)has_more_slots));
+        table_adopt(node, &table);
+        ck_assert_uint_eq(node_members(node)->revision, 0);
+    }
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_lost_marker_of_a_removal_is_an_error)
+{
+    struct world *world = test_world(1, NULL);
+    struct node *node = world_node(world, 1);
+    struct why fault = {0};
+    list_remove(&node->groups[0].undurable);
+    replica_enter(&node->groups[0], REPLICA_REMOVING);
+    ck_assert_int_eq(node->boot_again(&node->groups[0], &fault), ERR_CORRUPT);
+    ck_assert_msg(strstr(fault.text, "lost the marker") != NULL, "%s", fault.text);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
     return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
@@ -396,5 +426,6 @@ Suite *suite_single(void)
                       the_uptime_of_the_machine_starts_no_flush, applied_rows_become_durable_without_new_writes,
                       the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
                       the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again,
-                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
+                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log,
+                      a_table_that_no_leader_can_have_made_is_ignored, a_lost_marker_of_a_removal_is_an_error);
 }
