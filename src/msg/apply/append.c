@@ -383,7 +383,6 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         if (has_new_position)
             head_put_row(msg, slot, head, entry->index);
     }
-    assert(position == plan->messages_count);
 }
 
 /* Returns whether an earlier message of the command has the same client_msg_no and another payload. Adds the

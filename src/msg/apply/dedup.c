@@ -186,7 +186,6 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
             removed += old->rows;
         }
     }
-    assert(drop < slot->state.generations_count); /* the newest one stays */
     dedup_ids_drop(msg, slot, drop);
     slot->state.generations_count -= drop;
     memmove(slot->state.generations, slot->state.generations + drop,

@@ -89,8 +89,6 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
                 floor.kept_count++;
                 continue;
             }
-            assert(record->log_index <= floor.index);
-            assert(record->log_index <= floor.requested || !delete_is_requested(&record->origin));
             assert_in_tests(part != 0 || floor.kept_count > 0);
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);

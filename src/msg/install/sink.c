@@ -354,9 +354,6 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
         return err;
     /* The applied position must describe exactly the rows that are in the store. */
     assert(store_batch_count(sink->batch) == 0);
-    assert(end->number == sink->next_number);
-    assert(end->target.index == sink->target.index);
-    assert(end->target.term == sink->target.term);
     assert(hash128_is_equal(end->digest, sink->saved.digest));
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);

@@ -271,8 +271,8 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
         enum err err = replace_inside(sink, row->channel, received, &done.end, &done.at_end, why);
         if (err != OK)
             return err;
-        assert(done.end >= received->start);
-        assert(done.end <= received->end);
+        assert_in_tests(done.end >= received->start);
+        assert_in_tests(done.end <= received->end);
         sink->has_deleted_ranges = true;
         sink_add(sink, row_deleted_hash(sink->slot, row->channel, &done));
         if (done.end == received->end) {

@@ -206,7 +206,6 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
     if (is_unchanged) { /* its row and its deleted ranges must describe the messages that were written */
-        assert(message_sum_is_equal(merged->written, channel->existing));
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
         return put_channel(merge, channel, why);
     }

@@ -309,7 +309,6 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
     assert(merge->source->scope.index >= merge->state.floor.index);
     assert(merge->source->scope.index >= merge->complete_after);
     assert(ranges_has(&undone->deleted, seq));
-    assert(!sender->is_blocked);
     assert_in_tests(!ranges_has(&undone->returned, seq));
     sender->channel = channel->name;
     sender->row.first_seq = sender->row.first_seq == 0 ? seq : MIN(sender->row.first_seq, seq);

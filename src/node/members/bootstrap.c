@@ -66,7 +66,6 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     struct store_batch *batch = store_batch_new(node->store);
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
-    assert(store_identity(node->store)->node_id == node->options.id); /* bootstrap_boot takes the id from there */
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)

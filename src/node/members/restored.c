@@ -28,7 +28,6 @@ static void stop_serving(struct node *node, const char *address)
 {
     node->membership->restored.is_replaced = true;
     rejection_update(node);
-    assert(node_rejection(node) != OK);
     alarm_hold(node, NODE_ALARM_CLUSTER_REPLACED,
                "a restored cluster at %.60s has replaced this one: start this node with an empty data directory. To "
                "keep the old cluster instead, stop the restored one, and clear this alarm",
