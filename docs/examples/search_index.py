@@ -44,9 +44,8 @@ class Index:
         """Commits, and leaves no deleted text in the file. That rewrites everything, which suits a small index."""
         self.remove("expires_at <= ?", time.time() * 1000)
         if self.must_scrub:
-            self.db.execute(
-                "INSERT INTO words (words) VALUES ('rebuild')"
-            )  # FTS5 keeps deleted words, even after 'optimize'
+            # FTS5 keeps deleted words, even after 'optimize'
+            self.db.execute("INSERT INTO words (words) VALUES ('rebuild')")
             self.db.commit()
             self.db.execute("VACUUM")  # even with secure_delete, pages can keep old copies of rows that were moved
         self.db.commit()

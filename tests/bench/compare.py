@@ -3,8 +3,8 @@
 
     python3 -m tests.bench.compare [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
     python3 -m tests.bench.compare --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
-    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy] [--only
-    lethe] [--output FILE]
+    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy]
+                                   [--only lethe] [--output FILE]
     python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and

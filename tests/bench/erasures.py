@@ -163,9 +163,8 @@ def grow(folder, gigabytes, smaller):
             if smaller is None:
                 store.store_victims()
             while (missing := gigabytes * GB - store.table_bytes()) > 0.05 * gigabytes * GB:
-                store.fill(
-                    missing / 1.03, TEXT_BYTES if smaller is None else LONG_TEXT_BYTES
-                )  # rows are larger than payloads
+                # rows are larger than payloads
+                store.fill(missing / 1.03, TEXT_BYTES if smaller is None else LONG_TEXT_BYTES)
                 store.settle_tables()
             store.save(saved)
     return saved

@@ -3,7 +3,7 @@
 on the payload size. Writes tables and plots.
 
     python3 -m tests.bench.growth [--only messages,nodes,slots,channels,clients,payload] [--quick] [--seconds N]
-    [--rounds N] [--output FILE]
+                                  [--rounds N] [--output FILE]
 
 messages  a chat of up to 50,000,000 on one node: CPU time, bytes and memory; from these, sizes up to 10,000,000,000
 nodes     a chat of 500,000 messages on 3, 4, 6 and 9 nodes: what is copied, and CPU time of sends
@@ -284,12 +284,13 @@ def plot(path, rows, title, x_name, y_key, y_name):
 def sizing_lines(bytes_each):
     """What follows from the bytes in tables for each message."""
     gib = 2**30
+    # the rate: of tables, whose rows are twice as large
     page_cache, disk, slot, copy_rate = (
         24 * gib,
         1024 * gib,
         8 * gib,
         16 * 2**20,
-    )  # the rate: of tables, whose rows are twice as large
+    )
     limits = [
         (page_cache, "the tables outgrow memory: old pages, and the first send to a quiet room, wait for the disk"),
         (3600 * copy_rate, "replacing a node takes more than an hour"),

@@ -295,6 +295,7 @@ def fill(targets, gigabytes, stored=0, batch=100):
     """Adds random bytes, which the tables cannot compress, until 1,000 rooms have this many GB. The rooms take
     turns."""
     left = iter(range(*(round(size * 1e9 / batch / 16383) for size in (stored, gigabytes))))
+    # a block has one payload
     bodies = [
         json.dumps(
             {
@@ -305,7 +306,7 @@ def fill(targets, gigabytes, stored=0, batch=100):
             }
         ).encode()
         for _ in range(3)
-    ]  # a block has one payload
+    ]
 
     def send(target, path, body):
         status, _, reply = target.get(path, 60, "POST", body, lib.JSON)

@@ -127,9 +127,8 @@ def run_beside(runner, tests_chosen, options):
         + (["--ci"] if options.ci else [])
         + (["--seconds", str(options.seconds)] if options.seconds else [])
     )
-    left = sorted(
-        tests_chosen, key=lambda test: test.CI_SECONDS if options.ci else test.SECONDS
-    )  # the longest starts first
+    # the longest starts first
+    left = sorted(tests_chosen, key=lambda test: test.CI_SECONDS if options.ci else test.SECONDS)
     running = {}
     try:
         while left or running:

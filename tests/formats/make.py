@@ -159,9 +159,8 @@ class Story:
 
     def expire(self):
         path = self.fill("short", "stays", {"payload": "gone", "ttl": "1s"}, {"payload": "gone", "ttl": "1s"})
-        self.ask(
-            "DELETE", f"{path}/messages/{self.first(path) + 1}"
-        )  # its ttl stays in the index, and is dropped later
+        # its ttl stays in the index, and is dropped later
+        self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")
         wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
 
     def first(self, path):
@@ -338,9 +337,8 @@ def make(folder, out):
     with contextlib.ExitStack() as stack:
         site, story = Site(folder, stack), Story()
         second_life(site, story, first_life(site, story, out, sample), out, sample)
-    for path in glob.glob(
-        os.path.join(folder, "**", "db", "LOG*"), recursive=True
-    ):  # RocksDB describes the machine there
+    # RocksDB describes the machine there
+    for path in glob.glob(os.path.join(folder, "**", "db", "LOG*"), recursive=True):
         os.remove(path)
     refuse_traces(folder, [out, *(os.path.join(folder, name) for name in names)])
     pack(folder, names, os.path.join(out, "data.tar.xz"))

@@ -33,9 +33,8 @@ class Sample:
 
     def __init__(self, source, folder, stack):
         self.source, self.folder, self.stack = source, folder, stack
-        self.offset = (
-            BEGIN + 2 * 86400 - time.time()
-        )  # of the clocks: after the sample has ended, and before anything expires
+        # of the clocks: after the sample has ended, and before anything expires
+        self.offset = BEGIN + 2 * 86400 - time.time()
         self.recorded = json.loads(read(source, "sample.json"))
         with tarfile.open(self.file("data.tar.xz")) as archive:
             archive.extractall(folder)

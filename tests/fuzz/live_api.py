@@ -177,9 +177,8 @@ class Round:
         request = self.generator.request(
             rng, operation, caller, rng.choice(self.cluster.nodes[:3]), share=rng.choice([0, 0.1, 0.2, 0.4])
         )
-        if (
-            operation.name == "cancelJob" and caller is not NOBODY and rng.randrange(2)
-        ):  # most jobs end within milliseconds
+        # most jobs end within milliseconds
+        if operation.name == "cancelJob" and caller is not NOBODY and rng.randrange(2):
             request.values["path"]["job_id"] = self.cluster.start_job(caller)
         is_mutated = may_mutate and rng.randrange(5) < 3
         # Damage to an address could make the nodes connect to another machine.

@@ -23,9 +23,8 @@ class World:
         self.context, self.cluster, self.watch = context, cluster, watch
         self.counts, self.lock = collections.Counter(), threading.Lock()
         self.recent = collections.deque(maxlen=20000)  # the last calls and faults: the history of a failed run
-        self.erased = (
-            {}
-        )  # for the auditors: "deletes" or "jobs" -> (path, channel, marks, when it began) of the newest erasure
+        # for the auditors: "deletes" or "jobs" -> (path, channel, marks, when it began) of the newest erasure
+        self.erased = {}
         self.keys = os.path.join(context.directory, "keys")
         self.disk_fails_until = 0
         self.collects_until = (
@@ -201,10 +200,11 @@ class Auditor(Caller):
         file_name = os.path.join(self.world.context.directory, "certificate-of-" + self.name)
         with open(file_name, "wb") as file:
             file.write(reply.body)
+        # the key of a new node is saved a little later
         self.until(
             lambda: self.world.lethectl("certificate", "verify", file_name, "--keys", self.world.keys),
             f"the certificate of {path} is valid",
             2,
             Failure,
-        )  # the key of a new node is saved a little later
+        )
         self.world.did("certificates of " + self.name)

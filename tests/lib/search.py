@@ -10,10 +10,11 @@ import tempfile
 from .checks import Skip
 from .programs import run
 
+# of the hashes that Lethe computes: to compare retries, and rows
 PAYLOAD_SEEDS = (
     0x4C53564C4C544802,
     0x4C65746865536C63,
-)  # of the hashes that Lethe computes: to compare retries, and rows
+)
 
 
 class Hash128(ctypes.Structure):

@@ -121,9 +121,8 @@ class Planted:
                 expect(bool(one.get("reason")) or not is_third, f"slot {slot} without a reason: {item}")
 
     def alarms(self):
-        return [
-            alarm for node in self.cluster.nodes for alarm in node.alarms() if alarm["kind"] != "slow_disk"
-        ]  # the machine may be slow
+        # the machine may be slow
+        return [alarm for node in self.cluster.nodes for alarm in node.alarms() if alarm["kind"] != "slow_disk"]
 
     def clear(self):
         for alarm in self.alarms():

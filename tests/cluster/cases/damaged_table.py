@@ -95,12 +95,13 @@ def met_by(context, how):
     else:
         spoilt.compact()
     wait_until(lambda: asks_for_replacement(node), 60, f"the alarm after a {how}", ignore=NO_REPLY)
+    # a compaction that was running can restart the process
     wait_until(
         lambda: ask(node, "POST", f"/v1/alarms/{asks_for_replacement(node)}:clear", {})[0] == 409,
         PATIENCE,
         "the alarm cannot be cleared",
         ignore=NO_REPLY,
-    )  # a compaction that was running can restart the process
+    )
     wait_until(
         lambda: all(slot["leader"] not in (None, 0, node.id) for slot in ask(healthy, "GET", "/v1/slots")[1]["slots"]),
         60,

@@ -77,9 +77,8 @@ def test_a_copy_that_was_away(_daemon):
         check(late.follow(daemon))
         for copy in (early, late):
             equal(list(copy.messages), [(2, "large", 1)])
-        check(
-            Tail(daemon, late.target(), ndjson=True).find(lambda name, _: name == "cursor")
-        )  # it does not delay the stop
+        # it does not delay the stop
+        check(Tail(daemon, late.target(), ndjson=True).find(lambda name, _: name == "cursor"))
 
 
 def test_feed_is_checked(daemon):

@@ -284,11 +284,12 @@ def test_settings_and_ages(_daemon):
         other = [{"rule": rule | {"max_age": "1d"}}, limits | {"retention": {"max_messages": 2}}]
         equal(load(daemon, text_of(other), "--yes", expect=1)[1], [1, 2])
         wait_until(lambda: payloads("aged") == payloads("ttl") == ["new"], PATIENCE, "the old ones expire")
+        # the rule spares the channel for a day
         dry_run = {
             "channel_prefix": "idle",
             "max_idle": "30d",
             "dry_run": True,
-        }  # the rule spares the channel for a day
+        }
         equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["messages"], 1)
 
 

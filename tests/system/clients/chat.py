@@ -374,9 +374,8 @@ def test_the_page():
         )
 
         with contextlib.closing(sqlite3.connect(os.path.join(data, "team.db"))) as database, database:
-            database.execute(
-                "DELETE FROM users WHERE id = ?", (bob.id,)
-            )  # as in the sqlite3 shell, without foreign keys
+            # as in the sqlite3 shell, without foreign keys
+            database.execute("DELETE FROM users WHERE id = ?", (bob.id,))
         bob.ask("GET", messages_of(room), expect=401)
 
         cookie = {"Cookie": "session=" + browser.call("GET", "/cookie/session")["value"]}

@@ -2,8 +2,8 @@
 """Tests the container image and the cluster of conf/compose: build, start, kill, disconnect, restart and upgrade.
 After each step all nodes must have the same messages and digests. Then it runs the tests of pods.py.
 
-  python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME] [--only
-  compose|pods]
+  python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME]
+      [--only compose|pods]
 
 scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
 command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
@@ -269,9 +269,8 @@ def image_is_sane(one):
     for program in ("gcc", "make"):
         code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60, may_fail=True)[0]
         check(code == 1, f"{program} is in the image")
-    docker(
-        "run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt"
-    )  # for HTTPS without --cacert
+    # for HTTPS without --cacert
+    docker("run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt")
     owner = docker("run", "--rm", "--entrypoint", "stat", one.image, "-c", "%u:%g:%a", "/var/lib/lethe")
     check(owner == "10001:10001:750", f"the data directory is {owner}")
 

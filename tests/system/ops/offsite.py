@@ -140,9 +140,8 @@ def round_trip(site, channel):
         old = name.split("-until-")[0] + "-until-20200101T000000Z"
         site.rclone("moveto", f"{site.keys}/{name}.key", f"{site.keys}/{old}.key")
         site.rclone("moveto", f"{site.backups}/{name.split('/')[1]}.age", f"{site.backups}/{old.split('/')[1]}.age")
-        site.run(
-            "differential", "--server", "127.0.0.1:1", error="the differential backup has failed"
-        )  # it expires without the cluster
+        # it expires without the cluster
+        site.run("differential", "--server", "127.0.0.1:1", error="the differential backup has failed")
         equal((site.names(), site.files(site.backups)), ([new], [new.split("/")[1] + ".age"]))
         site.run("differential", "--server", restored.address)
         check(differential not in site.differentials() and len(site.differentials()) == 1, site.differentials())
