@@ -68,7 +68,8 @@ char *store_path_in(const char *dir, const char *name); /* returns "dir/name"; t
 /* Adds a row to the batch. Its value is batch->value, which the caller has filled with a record_*_encode function. */
 void store_batch_put(struct store_batch *batch, enum store_family family, const struct store_key *key);
 void store_batch_remove(struct store_batch *batch, enum store_family family, const struct store_key *key);
-/* Removes the keys in [start, end) with a range tombstone. */
+/* Removes the keys in [start, end) with a range tombstone. The bounds must be keys of one channel, or have no name. A
+ * purge relies on that (rocks_garbage.c). */
 void store_batch_remove_range(struct store_batch *batch, enum store_family family, const struct store_key *start,
                               const struct store_key *end);
 /* Returns index and term of the slot's last log entry. For an empty log it returns the base (see store_log_bounds). */
@@ -97,10 +98,14 @@ struct promise_cover {
 struct promise_cover promise_get_cover(const struct promise *promise);
 /* Writes the cover to the file, without a sync. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
-bool promise_is_empty(const struct promise *promise);              /* whether no slot has promised anything */
-void promise_close(struct promise *promise); /* NULL is allowed */ /* Adds the keys in [start, end) to a purge. */
+bool promise_is_empty(const struct promise *promise); /* whether no slot has promised anything */
+void promise_close(struct promise *promise);          /* NULL is allowed */
+
+/* Adds the keys in [start, end) to a purge. */
 void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
                            const struct store_key *end);
+/* Like store_purge_add_range, for keys that begin with their family. */
+void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, struct bytes end);
 void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 
 #endif

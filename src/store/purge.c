@@ -53,20 +53,30 @@ void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge
     buf_done(&buf);
 }
 
-static struct bytes copy_key(enum store_family family, const struct store_key *key)
+static struct bytes copy_key(uint8_t family, struct bytes key)
 {
-    uint8_t *data = alloc(1 + key->len);
-    data[0] = (uint8_t)family;
-    memcpy(data + 1, key->data, key->len);
-    return bytes_of(data, 1 + key->len);
+    uint8_t *data = alloc(1 + key.len);
+    data[0] = family;
+    memcpy(data + 1, key.data, key.len);
+    return bytes_of(data, 1 + key.len);
+}
+
+static void append_range(struct store_purge *purge, struct bytes start, struct bytes end)
+{
+    purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
+    purge->ranges[purge->ranges_count++] = (struct store_purge_range){.start = start, .end = end};
+}
+
+void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, struct bytes end)
+{
+    append_range(purge, copy_key(start.data[0], bytes_of(start.data + 1, start.len - 1)),
+                 copy_key(end.data[0], bytes_of(end.data + 1, end.len - 1)));
 }
 
 void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
                            const struct store_key *end)
 {
-    purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
-    purge->ranges[purge->ranges_count++] =
-        (struct store_purge_range){.start = copy_key(family, start), .end = copy_key(family, end)};
+    append_range(purge, copy_key((uint8_t)family, key_bytes(start)), copy_key((uint8_t)family, key_bytes(end)));
 }
 
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs)

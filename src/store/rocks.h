@@ -110,10 +110,17 @@ static inline bool rocks_span_is_empty(const struct rocks_span *span)
     return span->last.len == 0;
 }
 void rocks_span_include(struct rocks_span *span, struct bytes key); /* widens the span. The key is not empty */
-/* Sets *ret to a span around all garbage of a range, or to an empty one. The rows of purge->snapshot must be flushed. After
- * store_stop_compacting, it ends early and reports garbage. Errors: ERR_CORRUPT, and as file_open */
+/* What a search has found. Zero it before the first search. */
+struct rocks_garbage {
+    struct rocks_span keys; /* around all garbage */
+    /* Around the pieces of later range tombstones whose bounds may be keys of garbage. The purge's snapshot keeps them. */
+    struct rocks_span later_pieces;
+};
+void rocks_garbage_done(struct rocks_garbage *garbage);
+/* Searches a range, and replaces *ret. The rows of purge->snapshot must be flushed. After store_stop_compacting, it ends
+ * early and reports garbage. Errors: ERR_CORRUPT, and as file_open */
 MUST_USE enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge,
-                                     const struct store_purge_range *range, struct rocks_span *ret, struct why *why);
+                                     const struct store_purge_range *range, struct rocks_garbage *ret, struct why *why);
 
 /* rocks_table.c. Calls `visit` for each range tombstone [start, end) in the file of a table, whose size is `bytes`.
  * Errors: ERR_CORRUPT, and as file_open */

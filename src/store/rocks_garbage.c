@@ -3,7 +3,10 @@
  *
  * *Garbage* is what a table has, but no read returns since the purge began: removed rows, old versions of replaced rows,
  * and tombstones, whose keys have names. Later writes are hidden by the purge's snapshot, so they add no garbage. Keys
- * that have no garbage therefore stay so, and the steps of a search need not see the same tables. */
+ * that have no garbage therefore stay so, and the steps of a search need not see the same tables.
+ *
+ * A later range tombstone can still take over the key of garbage. RocksDB cuts it where a table ends and where another
+ * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports such pieces. */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -28,19 +31,32 @@ struct garbage_search {
     struct rocks *rocks;
     const struct store_purge *purge;
     const struct store_purge_range *range;
-    struct rocks_span *found;
+    struct rocks_garbage *found;
     struct bytes table_first, table_last; /* the keys of the table that is being read */
 };
+
+/* Returns whether a piece of a range tombstone may have a name from another key. The store removes either rows of one
+ * channel, or all rows with a prefix that has no name. In both cases the lengths of the bounds differ by at most the
+ * byte of key_step. That stays so if the first kind is cut. But if the second kind is cut at a name, its first and its
+ * last piece have one short bound and one long bound. */
+static bool has_foreign_name(struct bytes start, struct bytes end)
+{
+    return start.len > end.len + 1 || end.len > start.len + 1;
+}
 
 /* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the table. */
 static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
-    if (!overlaps || sequence > search->purge->change)
+    struct bytes first = bytes_compare(start, search->table_first) > 0 ? start : search->table_first;
+    struct bytes last = bytes_compare(end, search->table_last) < 0 ? end : search->table_last;
+    bool is_later = sequence > search->purge->change;
+    if (!overlaps || (is_later && !has_foreign_name(first, last)))
         return;
-    rocks_span_include(search->found, bytes_compare(start, search->table_first) > 0 ? start : search->table_first);
-    rocks_span_include(search->found, bytes_compare(end, search->table_last) < 0 ? end : search->table_last);
+    struct rocks_span *span = is_later ? &search->found->later_pieces : &search->found->keys;
+    rocks_span_include(span, first);
+    rocks_span_include(span, last);
 }
 
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
@@ -104,8 +120,8 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
         if (has_row)
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
         if (is_given_up || has_passed_garbage(counters, steps)) {
-            rocks_span_include(search->found, buf_bytes(&before));
-            rocks_span_include(search->found, key);
+            rocks_span_include(&search->found->keys, buf_bytes(&before));
+            rocks_span_include(&search->found->keys, key);
             rocksdb_perfcontext_reset(counters);
             steps = 0;
         }
@@ -141,13 +157,21 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     return rocks_read_error(search->rocks, error);
 }
 
-/* The rows under a range tombstone are not searched for: RocksDB drops the tombstone only after them. */
+/* The rows under a range tombstone are not searched for: RocksDB drops the tombstone only after them. Range
+ * tombstones are read last, because one can be cut at a hidden row as long as that row exists. */
 enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
-                            struct rocks_span *ret, struct why *why)
+                            struct rocks_garbage *ret, struct why *why)
 {
     struct garbage_search search = {.rocks = rocks, .purge = purge, .range = range, .found = ret};
-    buf_clear(&ret->first);
-    buf_clear(&ret->last);
-    enum err err = find_range_tombstones(&search, why);
-    return err == OK ? find_hidden_rows(&search, why) : err;
+    rocks_garbage_done(ret);
+    enum err err = find_hidden_rows(&search, why);
+    return err == OK ? find_range_tombstones(&search, why) : err;
+}
+
+void rocks_garbage_done(struct rocks_garbage *garbage)
+{
+    buf_done(&garbage->keys.first);
+    buf_done(&garbage->keys.last);
+    buf_done(&garbage->later_pieces.first);
+    buf_done(&garbage->later_pieces.last);
 }

@@ -7,7 +7,8 @@
  *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can see.
  *   2. Flush all memtables, so that the write-ahead log can be removed.
  *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only the
- *      search decides: nothing is assumed about what a compaction has done, or what others have done beside it.
+ *      search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If a later
+ *      range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that tombstone.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
  *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of step 3.
  *      Files are numbered in the order in which they are created. */
@@ -104,22 +105,44 @@ static void widen_to_last_level(struct rocks *rocks, struct rocks_span *span)
     rocksdb_livefiles_destroy(files);
 }
 
-/* Compacts the garbage of a range. Sets *ret_is_clean to whether the last search has found none. */
+/* Compacts the garbage of a range. Sets *ret_is_clean to whether the last search has found none. Adds the keys that need
+ * a newer snapshot to `next`. */
 static enum err clean_range(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
-                            bool *ret_is_clean, struct why *why)
+                            struct store_purge *next, bool *ret_is_clean, struct why *why)
 {
-    struct rocks_span garbage = {BUF_INIT, BUF_INIT};
-    enum err err = rocks_find_garbage(rocks, purge, range, &garbage, why);
-    for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(&garbage); i++) {
+    struct rocks_garbage found = {0};
+    struct rocks_span *garbage = &found.keys, *pieces = &found.later_pieces;
+    enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
+    for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         if (i > 0)
-            widen_to_last_level(rocks, &garbage);
-        err = rocks_compact_keys(rocks, buf_bytes(&garbage.first), buf_bytes(&garbage.last), why);
+            widen_to_last_level(rocks, garbage);
+        err = rocks_compact_keys(rocks, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
         if (err == OK)
-            err = rocks_find_garbage(rocks, purge, range, &garbage, why);
+            err = rocks_find_garbage(rocks, purge, range, &found, why);
     }
-    *ret_is_clean = rocks_span_is_empty(&garbage);
-    buf_done(&garbage.first);
-    buf_done(&garbage.last);
+    *ret_is_clean = rocks_span_is_empty(garbage);
+    if (!rocks_span_is_empty(pieces))
+        store_purge_add_engine_keys(next, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
+    rocks_garbage_done(&found);
+    return err;
+}
+
+/* Step 3. If only pieces of later range tombstones are left, the purge begins again with their keys. */
+static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, bool *ret_is_clean, struct why *why)
+{
+    struct store_purge next = {0};
+    enum err err = OK;
+    *ret_is_clean = true;
+    merge_ranges(rocks, purge);
+    for (uint32_t i = 0; err == OK && *ret_is_clean && i < purge->ranges_count; i++)
+        err = clean_range(rocks, purge, &purge->ranges[i], &next, ret_is_clean, why);
+    if (err == OK && *ret_is_clean && next.ranges_count > 0) {
+        store_purge_done(purge);
+        *purge = next;
+        *ret_is_clean = false;
+        return OK;
+    }
+    store_purge_done(&next);
     return err;
 }
 
@@ -163,10 +186,8 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
         err = rocks_flush_if_space(rocks, why);
     if (err != OK)
         return err;
-    merge_ranges(rocks, purge);
-    bool is_clean = true;
-    for (uint32_t i = 0; err == OK && is_clean && i < purge->ranges_count; i++)
-        err = clean_range(rocks, purge, &purge->ranges[i], &is_clean, why);
+    bool is_clean;
+    err = clean_ranges(rocks, purge, &is_clean, why);
     if (err == OK && is_clean)
         err = renew_manifest(rocks, purge, why);
     purge->is_rewritten = err == OK && is_clean;

@@ -459,10 +459,11 @@ struct store_purge {
     struct store_purge_range *ranges; /* owned */
     uint32_t ranges_count, ranges_capacity;
     bool is_rewritten; /* the tables in use have no old rows with these keys any more */
-    /* The rows at the first call of store_purge. It is open until is_rewritten, and belongs to `engine`. */
+    /* The rows when the purge began, or began again (rocks_purge.c). It is open until is_rewritten, and belongs to
+     * `engine`. */
     struct engine_snapshot *snapshot;
     struct engine *engine;
-    /* change: RocksDB's sequence number at the first call of store_purge. log: the number of RocksDB's newest
+    /* change: RocksDB's sequence number just before `snapshot`. log: the number of RocksDB's newest
      * write-ahead log before the tables were rewritten. */
     uint64_t change, log;
     uint64_t manifest;    /* number of the newest MANIFEST that may contain keys of the old tables */

@@ -521,6 +521,83 @@ START_TEST(the_key_of_a_range_delete_is_not_moved_to_the_last_level)
 }
 END_TEST
 
+/* RocksDB cuts a range delete where a table ends, and where another range delete begins. The pieces then have that key as
+ * a bound. _i: where a range delete that follows the start of the purge is cut. */
+enum { CUT_AT_TABLE, CUT_AT_RANGE_DELETE, CUTS };
+
+START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
+{
+    struct fixture f;
+    struct planted name;
+    struct rng rng = rng_of(1);
+    struct store_purge of_slot = {0};
+    bool is_cut_short;
+    fixture_open(&f, ON_ROCKS);
+    set_option(&f, "target_file_size_base", "16000");
+    for (int i = 0; i < PAYLOAD_BYTES; i++)
+        name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
+    const struct channel room = {2, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
+    struct hash128 ids[2000];
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+        ids[i] = (struct hash128){.low = rng_next(&rng), .high = rng_next(&rng)};
+        store_put_dedup(f.batch, 3, 1, room, ids[i], &(struct row_dedup){.seq = i + 1, .log_index = 1});
+    }
+    fixture_write(&f, true);
+    struct store_snapshot *backup = store_snapshot_new(f.store);
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++)
+        store_remove_dedup(f.batch, 3, 1, room, ids[i]);
+    store_remove_messages(f.batch, 3, room, 1, MESSAGES);
+    fixture_write(&f, true);
+    store_purge_add_slot(&of_slot, 3);
+    ck_assert_str_eq(purge(&f, &of_slot), "snapshot");
+
+    if (_i == CUT_AT_TABLE)
+        store_remove_dedup_generation(f.batch, 3, 1);
+    else
+        store_remove_slot_state(f.batch, 3);
+    fixture_write(&f, true);
+    for (int i = 0; _i == CUT_AT_TABLE && i < 2; i++) /* the first one can move the table as it is */
+        assert_ok(store_compact(f.store, STORE_DEDUP, &is_cut_short, &f.why));
+    store_snapshot_free(f.store, backup);
+    unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+/* After 8 versions of a key, RocksDB's iterator seeks instead of stepping. Snapshots keep all later versions. */
+START_TEST(later_writes_to_the_same_keys_neither_hide_garbage_nor_block_a_purge)
+{
+    struct fixture f;
+    struct planted gone;
+    struct store_purge of_room = {0};
+    struct store_snapshot *later[20];
+    const struct channel room = channel_of(2, "a");
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &gone, 3);
+    assert_ok(store_flush(f.store, &f.why));
+    struct store_snapshot *older = store_snapshot_new(f.store);
+    put_messages(&f, 3, room, 1, MESSAGES);
+    store_purge_add_slot(&of_room, 3);
+    ck_assert_str_eq(purge(&f, &of_room), "snapshot");
+    for (size_t i = 0; i < ARRAY_LEN(later); i++) {
+        put_messages(&f, 3, room, 1, MESSAGES + i);
+        later[i] = store_snapshot_new(f.store);
+        store_remove_messages(f.batch, 3, room, i + 1, i + 1);
+        store_remove_messages(f.batch, 3, room, i + 2, MESSAGES - i);
+    }
+    fixture_write(&f, true);
+    store_snapshot_free(f.store, older);
+    unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
+    ck_assert_int_eq(count_left(&f, &gone), 0);
+    for (size_t i = 0; i < ARRAY_LEN(later); i++)
+        store_snapshot_free(f.store, later[i]);
+    store_purge_done(&of_room);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_purge(void)
 {
     Suite *suite = suite_create("purge");
@@ -541,6 +618,8 @@ Suite *suite_purge(void)
     tcase_add_loop_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level, 0, 2);
     tcase_add_test(tests, the_key_of_a_range_delete_is_not_moved_to_the_last_level);
     tcase_add_test(tests, a_running_compaction_does_not_keep_rows_for_a_released_snapshot);
+    tcase_add_loop_test(tests, a_later_range_delete_does_not_keep_a_removed_key, 0, CUTS);
+    tcase_add_test(tests, later_writes_to_the_same_keys_neither_hide_garbage_nor_block_a_purge);
     tcase_set_timeout(tests, 120);
     suite_add_tcase(suite, tests);
     return suite;
