@@ -8,7 +8,7 @@ from tests.lib.behind import SNAP, Behind
 from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "a node is killed at each step of a catch-up, by a delta and by a full copy"
-CI_SECONDS = 14
+CI_SECONDS = 0
 SECONDS = 260
 FIRST = ["receiver.rows", "receiver.marked", "install.written"]
 

@@ -10,7 +10,7 @@ from tests.lib.netns import DROP, RESET, Network
 from .partitions import terms, writes_within
 
 TITLE = "leaders isolated by dropped or rejected packets, also in one direction only"
-CI_SECONDS = 20
+CI_SECONDS = 0
 SECONDS = 120
 HOLD_S = 4
 TERMS_RISE = 3

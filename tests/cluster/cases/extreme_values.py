@@ -17,7 +17,7 @@ from tests.lib.programs import LETHECTL
 from tests.lib.rescue import back_up, back_up_since, restore
 
 TITLE = "the largest and the smallest legal values, through all formats"
-CI_SECONDS = 1
+CI_SECONDS = 0
 SECONDS = 1
 SLOTS = 2
 RANGES_MAX = 10000

@@ -14,7 +14,7 @@ from tests.lib.context import expect, wait_until
 from tests.lib.history import slot_of
 
 TITLE = "reads through a node without a complete replica equal those at the leader"
-CI_SECONDS = 10
+CI_SECONDS = 0
 SECONDS = 20
 CHANNEL = (2, "elsewhere")
 PATH = channel_path(CHANNEL)

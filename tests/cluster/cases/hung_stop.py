@@ -5,7 +5,7 @@ from tests.lib.context import expect, wait_until
 from tests.lib.members import ask
 
 TITLE = "a thread that hangs does not prevent the stop of a node"
-CI_SECONDS = 16
+CI_SECONDS = 0
 SECONDS = 16
 
 

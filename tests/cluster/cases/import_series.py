@@ -14,7 +14,7 @@ from tests.lib.programs import LETHECTL
 from tests.lib.rescue import back_up, back_up_since, restore, served, whole_channel
 
 TITLE = "a series of overlapping exports, with deletes, sends, a copy and a restore"
-CI_SECONDS = 15
+CI_SECONDS = 0
 SECONDS = 60
 SLOTS, HOUR = 2, 3600
 

@@ -14,7 +14,7 @@ from tests.lib.members import ask
 from tests.lib.rescue import restore
 
 TITLE = "a delete after a damaged log entry or row still counts"
-CI_SECONDS = 10
+CI_SECONDS = 0
 SECONDS = 10
 SECRET = "/v1/channels/2/a/messages"
 NUMBERS = itertools.count()

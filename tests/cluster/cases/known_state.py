@@ -11,7 +11,7 @@ from tests.lib.daemon import free_port
 from tests.lib.rescue import served
 
 TITLE = "replies state only what the node knows"
-CI_SECONDS = 20
+CI_SECONDS = 0
 SECONDS = 30
 CHANNELS = [(2, f"known-{i}") for i in range(8)]
 

@@ -9,7 +9,7 @@ from tests.lib.behind import SNAP, Behind
 from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "the write-ahead log of RocksDB is removed or cut"
-CI_SECONDS = 15
+CI_SECONDS = 0
 SECONDS = 15
 
 

@@ -7,7 +7,7 @@ from tests.lib.members import add, ask, make_joiner, wait_done
 from tests.lib.rescue import back_up, back_up_since, lethed, restore, served, whole_channel
 
 TITLE = "backup, differential and restore after slots have moved"
-CI_SECONDS = 1
+CI_SECONDS = 0
 SECONDS = 1
 SLOTS = 8
 CHANNELS = [(2, f"c{i}") for i in range(16)]

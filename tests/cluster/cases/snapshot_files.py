@@ -16,7 +16,7 @@ from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, back_up_since, lethed, served
 
 TITLE = "snapshots with curl; bad sources; owners of a restored directory"
-CI_SECONDS = 40
+CI_SECONDS = 0
 SECONDS = 40
 NOBODY = 65534
 

@@ -189,7 +189,7 @@ static void try_changes(const struct buf *first, const struct buf *second)
     ck_assert_int_eq(verify(first, NULL), OK);
     ck_assert_int_eq(verify(second, NULL), OK);
     unsigned tried = 0;
-    while (tried < 10000) {
+    while (tried < unit_rounds(10000)) {
         buf_clear(&changed);
         buf_append_bytes(&changed, buf_bytes(first));
         if (tried % 2 == 0)

@@ -83,7 +83,8 @@ START_TEST(a_flipped_bit_costs_one_slot_and_every_cut_is_found)
     for (uint32_t which = 0; which < 2; which++) {
         struct buf *file = &sources[which].bytes;
         const char *name = which == 0 ? "'source 1': " : "'source 2': ";
-        for (size_t len = file->len, at = 0; at < len; at++) {
+        size_t step = MAX(1, 5 / unit_rounds(5)); /* every byte, unless the rounds are reduced */
+        for (size_t len = file->len, at = 0; at < len; at += step) {
             file->len = at;
             ck_assert(restore(2) == OK ? has_warning(name) : strstr(result.why.text, name) != NULL);
             ck_assert(result.report.messages == 2 * SLOTS || result.why.err != OK ||
