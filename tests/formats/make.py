@@ -259,7 +259,7 @@ def second_life(site, story, cluster, out, sample):
     sample["certificates"] = {"delete": [], "edit": [], "job": ["--from-uid", "eve", "--salt", job["salt"]]}
     with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
         file.write(lethectl(one, "certificate", "keys"))
-    lethectl(one, "backup", "--file", os.devnull)  # the nodes store its time
+    lethectl(one, "backup", "--file", os.path.join(site.folder, "backup"))  # the nodes store its time
     story.store("e")
     readers = story.readers()
 
