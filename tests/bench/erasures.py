@@ -268,7 +268,8 @@ def measure(names, sizes, blocked, erasures, folder):
 
 def table(runs):
     def extra(run, kind, key):
-        return run[kind][key] - run["none"][key]
+        """An ordinary compaction can fall into a phase without erasures, so the cheapest such phase is subtracted."""
+        return run[kind][key] - min(each["none"][key] for each in runs)
 
     def p99(run, kind):
         return f"{run[kind]['p99_ms']:.0f} ({run[kind]['p99_ms'] / run['none']['p99_ms']:.1f} x)"
@@ -310,7 +311,7 @@ def page_lines(report):
             " not compress."
         ),
         (
-            "The bytes are those passed to `write`, less those of the same sends without erasures, as averages of"
+            "The bytes are those passed to `write`, less those of the cheapest phase without erasures, as averages of"
             f" {report['erasures']} erasures."
         ),
         "They include the compactions of these sends, which would otherwise come later.",
