@@ -587,6 +587,10 @@ START_TEST(rows_beyond_the_limits_are_refused)
     ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "%s", fault.text);
     char long_name[MESSAGE_FROM_UID_MAX_BYTES + 1];
     memset(long_name, 'a', sizeof(long_name));
+    const struct store_row user = {STORE_USERS, .slot = slot, .channel = room, .kind = STORE_USERS_CHANNEL,
+                                   .from_uid = bytes_of(long_name, sizeof(long_name))};
+    ck_assert_int_eq(send_row(&transfer, user, 0, &fault), ERR_CORRUPT);
+    ck_assert_msg(strstr(fault.text, "a damaged row") != NULL, "%s", fault.text);
     const struct row_delete_job jobs[] = {{.selection.from_uid = bytes_of(long_name, sizeof(long_name))},
                                           {.origin.replaced_version = 1}};
     for (size_t i = 0; i < ARRAY_LEN(jobs); i++) {
