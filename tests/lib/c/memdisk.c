@@ -6,6 +6,7 @@
 #include "memdisk_internal.h"
 
 #include "base/alloc.h"
+#include "store/layout.h"
 
 struct memdisk *memdisk_new(void)
 {
@@ -482,14 +483,25 @@ void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, v
     mutex_unlock(&disk->lock);
 }
 
+/* Whether a removed row of the family `users` has been written again, as by a full install. Its old copy then has no name
+ * that the new one lacks. A job's row is different, because its value loses the name. */
+static bool is_stored_again(const struct memdisk *disk, struct bytes key)
+{
+    uint64_t log_index;
+    if (key_delete_job_parse(key, &log_index))
+        return false;
+    const struct memtable_node *node = memtable_find(&disk->tables[STORE_USERS], key);
+    return node != NULL && bytes_is_equal(memtable_key(node), key) && memtable_visible(node, disk->seq) != NULL;
+}
+
 uint32_t memdisk_count_old_names(struct memdisk *disk, uint32_t slot)
 {
     uint32_t count = 0;
     mutex_lock(&disk->lock);
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
         const struct leftover *leftover = &disk->leftovers[i];
-        count +=
-            leftover->family == STORE_USERS && ((uint32_t)leftover->key.data[0] << 8 | leftover->key.data[1]) == slot;
+        bool is_of_slot = ((uint32_t)leftover->key.data[0] << 8 | leftover->key.data[1]) == slot;
+        count += leftover->family == STORE_USERS && is_of_slot && !is_stored_again(disk, leftover->key);
     }
     mutex_unlock(&disk->lock);
     return count;
