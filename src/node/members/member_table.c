@@ -429,6 +429,9 @@ enum err table_boot(struct node *node, struct why *why)
     enum err err = load_newest(node->store, table, why);
     if (err != OK)
         return err;
+    const char *flaw = table->revision > 0 ? find_flaw(node, table) : NULL;
+    if (flaw != NULL)
+        return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
     /* Do not rename this node if 'cluster.members' still lists the stored name. The data directory then belongs to
      * that node, or is a copy of it, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);

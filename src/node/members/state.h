@@ -160,7 +160,8 @@ static inline struct peer_notes *notes_of(const struct node *node, const struct 
 }
 
 /* ---- member_table.c -------------------------------------------------------------------------- */
-/* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table. */
+/* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table.
+ * Errors: ERR_CORRUPT, ERR_WRONG_IDENTITY, ERR_WRONG_FORMAT, and those of reading the store */
 enum err table_boot(struct node *node, struct why *why);
 void table_tick(struct node *node);
 /* Builds the table that the options describe. The caller frees it. */

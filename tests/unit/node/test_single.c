@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A cluster of one node on a simulated disk: writes, reads, deletes and restarts. */
 #include "helpers.h"
+#include "node/disk/disk.h"
 #include "node/members/placement.h"
 #include "node/members/state.h"
 
@@ -390,18 +391,47 @@ START_TEST(periodic_work_has_its_rows_read_again)
 }
 END_TEST
 
+/* Returns a table for node 1 that lacks this node, or that has one slot too many. */
+static struct members flawed_table(const struct node *node, bool has_more_slots)
+{
+    struct members table = {.revision = 100, .replica_count = 1};
+    struct members_row *row = members_insert(&table, has_more_slots ? 1 : 2);
+    row->state = MEMBERS_ACTIVE;
+    strcpy(row->name, node->options.name);
+    strcpy(row->address, "a:1");
+    ck_assert(placement_plan(&table, node->groups_count + has_more_slots));
+    return table;
+}
+
 START_TEST(a_table_that_no_leader_can_have_made_is_ignored)
 {
     struct world *world = test_world(1, NULL);
     struct node *node = world_node(world, 1);
     for (int has_more_slots = 0; has_more_slots < 2; has_more_slots++) {
-        struct members table = {.revision = 100, .replica_count = 1};
-        members_insert(&table, has_more_slots ? 1 : 2)->state = MEMBERS_ACTIVE;
-        ck_assert(placement_plan(&table, node->groups_count + (uint32_t)has_more_slots));
+        struct members table = flawed_table(node, has_more_slots);
         table_adopt(node, &table);
         ck_assert_uint_eq(node_members(node)->revision, 0);
     }
     world_free(world);
+}
+END_TEST
+
+START_TEST(a_node_does_not_start_with_such_a_table_on_its_disk)
+{
+    for (int has_more_slots = 0; has_more_slots < 2; has_more_slots++) {
+        struct world *world = test_world(1, NULL);
+        struct node *node = world_node(world, 1);
+        struct members table = flawed_table(node, has_more_slots);
+        table_put(disk_batch(node), &table);
+        disk_want_sync(node);
+        members_done(&table);
+        (void)test_send(world, 1, "writes the batch");
+        world_stop(world, 1);
+        struct why fault = {0};
+        ck_assert_int_eq(world_start(world, 1, &fault), ERR_CORRUPT);
+        ck_assert_msg(strstr(fault.text, has_more_slots ? "more slots" : "lacks this node") != NULL, "%s", fault.text);
+        world_free(world);
+    }
 }
 END_TEST
 
@@ -427,5 +457,6 @@ Suite *suite_single(void)
                       the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
                       the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again,
                       a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log,
-                      a_table_that_no_leader_can_have_made_is_ignored, a_lost_marker_of_a_removal_is_an_error);
+                      a_table_that_no_leader_can_have_made_is_ignored,
+                      a_node_does_not_start_with_such_a_table_on_its_disk, a_lost_marker_of_a_removal_is_an_error);
 }
