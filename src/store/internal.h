@@ -68,8 +68,8 @@ char *store_path_in(const char *dir, const char *name); /* returns "dir/name"; t
 /* Adds a row to the batch. Its value is batch->value, which the caller has filled with a record_*_encode function. */
 void store_batch_put(struct store_batch *batch, enum store_family family, const struct store_key *key);
 void store_batch_remove(struct store_batch *batch, enum store_family family, const struct store_key *key);
-/* Removes the keys in [start, end) with a range tombstone. The bounds must be keys of one channel, or have no name. A
- * purge relies on that (rocks_garbage.c). */
+/* Removes the keys in [start, end) with a range tombstone. Outside STORE_DEDUP and STORE_USERS, they must belong to one
+ * channel: a purge relies on that (rocks_garbage.c). The only exception is store_remove_slot_state. */
 void store_batch_remove_range(struct store_batch *batch, enum store_family family, const struct store_key *start,
                               const struct store_key *end);
 /* Returns index and term of the slot's last log entry. For an empty log it returns the base (see store_log_bounds). */

@@ -6,7 +6,8 @@
  * that have no garbage therefore stay so, and the steps of a search need not see the same tables.
  *
  * A later range tombstone can still take over the key of garbage. RocksDB cuts it where a table ends and where another
- * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports such pieces. */
+ * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports every later
+ * range tombstone that can span names, whether it was cut or not. */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -35,13 +36,11 @@ struct garbage_search {
     struct bytes table_first, table_last; /* the keys of the table that is being read */
 };
 
-/* Returns whether a piece of a range tombstone may have a name from another key. The store removes either rows of one
- * channel, or all rows with a prefix that has no name. In both cases the lengths of the bounds differ by at most the
- * byte of key_step. That stays so if the first kind is cut. But if the second kind is cut at a name, its first and its
- * last piece have one short bound and one long bound. */
-static bool has_foreign_name(struct bytes start, struct bytes end)
+/* Returns whether the range tombstone that begins at `start` can cover keys with different names. A tombstone of another
+ * family covers rows of one channel (store_batch_remove_range), so a cut gives it no name that it did not have. */
+static bool can_span_names(struct bytes start)
 {
-    return start.len > end.len + 1 || end.len > start.len + 1;
+    return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
 /* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the table. */
@@ -49,11 +48,11 @@ static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint
 {
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
+    bool is_later = sequence > search->purge->change;
+    if (!overlaps || (is_later && !can_span_names(start)))
+        return;
     struct bytes first = bytes_compare(start, search->table_first) > 0 ? start : search->table_first;
     struct bytes last = bytes_compare(end, search->table_last) < 0 ? end : search->table_last;
-    bool is_later = sequence > search->purge->change;
-    if (!overlaps || (is_later && !has_foreign_name(first, last)))
-        return;
     struct rocks_span *span = is_later ? &search->found->later_pieces : &search->found->keys;
     rocks_span_include(span, first);
     rocks_span_include(span, last);

@@ -477,7 +477,8 @@ void store_purge_done(struct store_purge *purge);                    /* frees th
 /* Erases old rows with the keys in `purge` from the database files: all rows that were removed or replaced before
  * the first call with this struct. Without keys, it only replaces the write-ahead log. It rewrites tables, which can
  * take minutes. Call it again until *ret_kept is NULL. Until then, *ret_kept names the reason why old files still
- * exist: "snapshot", "iterator", "compaction", "manifest" or "write_ahead_log". Thread: one at a time.
+ * exist: "snapshot", "iterator", "compaction", "manifest" or "write_ahead_log". After store_remove_slot_state, a purge that
+ * began earlier can leave names of that slot in the files, so the slot needs a new one. Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
  *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
  *         as store_write */

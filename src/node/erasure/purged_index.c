@@ -100,8 +100,10 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     if (is_older)
         purge_dropped(group);
     purge_reread(group); /* the install can end before the next scan notices it */
+    /* Leave the running pass. Its other slots need not wait for the install, and store_purge proves nothing for a slot
+     * whose rows are all removed meanwhile. */
     if (!purge_is_saving(group->node))
-        slot->part = NULL; /* leave the running pass, so that its other slots do not wait for the install */
+        slot->part = NULL;
     slot->counts = (struct purge_counts){0};
     /* The new rows may have messages that were deleted above `index`. */
     assert(slot->purged.index <= index);

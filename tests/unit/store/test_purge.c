@@ -10,6 +10,7 @@
 #include "store/internal.h"
 #include "store/jobs.h"
 #include "store/rocks.h"
+#include "store/ttl.h"
 #include "sys/file.h"
 
 /* RocksDB removes an old write-ahead log or MANIFEST a moment after the flush has ended, so this waits for that. */
@@ -522,8 +523,8 @@ START_TEST(the_key_of_a_range_delete_is_not_moved_to_the_last_level)
 END_TEST
 
 /* RocksDB cuts a range delete where a table ends, and where another range delete begins. The pieces then have that key as
- * a bound. _i: where a range delete that follows the start of the purge is cut. */
-enum { CUT_AT_TABLE, CUT_AT_RANGE_DELETE, CUTS };
+ * a bound. _i: the range delete that follows the start of the purge. The removal of a slot needs a new purge. */
+enum { REMOVES_GENERATION, REMOVES_SLOT, LATER_REMOVALS };
 
 START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
 {
@@ -551,16 +552,108 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
     store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "snapshot");
 
-    if (_i == CUT_AT_TABLE)
+    if (_i == REMOVES_GENERATION)
         store_remove_dedup_generation(f.batch, 3, 1);
     else
         store_remove_slot_state(f.batch, 3);
     fixture_write(&f, true);
-    for (int i = 0; _i == CUT_AT_TABLE && i < 2; i++) /* the first one can move the table as it is */
+    for (int i = 0; _i == REMOVES_GENERATION && i < 2; i++) /* the first one can move the table as it is */
         assert_ok(store_compact(f.store, STORE_DEDUP, &is_cut_short, &f.why));
     store_snapshot_free(f.store, backup);
+    if (_i == REMOVES_SLOT) {
+        store_purge_done(&of_slot);
+        store_purge_add_slot(&of_slot, 3);
+    }
     unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
     ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+static bool is_in_a_file(const struct fixture *f, struct bytes name)
+{
+    char path[700];
+    struct file_names names;
+    bool ret = false;
+    snprintf(path, sizeof(path), "%s/db", f->dir);
+    assert_ok(file_list(path, &names, NULL));
+    for (size_t i = 0; i < names.count; i++) {
+        struct buf file = BUF_INIT;
+        snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
+        if (file_read(path, 1 << 27, &file, NULL) == OK && file.len > 0)
+            ret |= memmem(file.data, file.len, name.data, name.len) != NULL;
+        buf_done(&file);
+    }
+    file_names_done(&names);
+    return ret;
+}
+
+/* A delta removes the whole index of users with a range delete. */
+START_TEST(a_later_range_delete_does_not_keep_a_removed_user)
+{
+    enum { ROWS = 3000 };
+    struct fixture f;
+    struct store_purge of_names = {0};
+    const struct bytes name = TEXT("Zq7#xW2!pK");
+    char id[8];
+    bool is_cut_short;
+    fixture_open(&f, ON_ROCKS);
+    set_option(&f, "target_file_size_base", "16000");
+    for (unsigned i = 1; i <= ROWS; i++) {
+        snprintf(id, sizeof(id), "%04u", i);
+        store_put_user_channel(f.batch, 3, name, channel_of(2, id), &(struct row_user_channel){i, i});
+    }
+    fixture_write(&f, true);
+    struct store_snapshot *backup = store_snapshot_new(f.store);
+    for (unsigned i = 1; i <= ROWS; i++) {
+        snprintf(id, sizeof(id), "%04u", i);
+        store_remove_user_channel(f.batch, 3, name, channel_of(2, id));
+    }
+    fixture_write(&f, true);
+    store_purge_add_names(&of_names, 3);
+    ck_assert_str_eq(purge(&f, &of_names), "snapshot");
+
+    store_remove_user_channels(f.batch, 3);
+    fixture_write(&f, true);
+    for (int i = 0; i < 2; i++)
+        assert_ok(store_compact(f.store, STORE_USERS, &is_cut_short, &f.why));
+    store_snapshot_free(f.store, backup);
+    unit_wait_for(strcmp(purge(&f, &of_names), "nothing") == 0);
+    ck_assert(!is_in_a_file(&f, name));
+    store_purge_done(&of_names);
+    fixture_done(&f);
+}
+END_TEST
+
+/* A channel is used and forgotten again and again. Each time, a reader delays the purge. */
+START_TEST(later_removals_of_ttls_do_not_prolong_a_purge)
+{
+    struct fixture f;
+    struct store_purge of_slot = {0};
+    const struct channel room = channel_of(2, "a");
+    const char *kept = "";
+    char text[64];
+    bool is_cut_short;
+    struct row_message row = message_of(1, text);
+    row.body.expire_s = 60;
+    fixture_open(&f, ON_ROCKS);
+    store_purge_add_slot(&of_slot, 3);
+    for (int round = 0; round < 10 && strcmp(kept, "nothing") != 0; round++) {
+        struct store_snapshot *reader = store_snapshot_new(f.store);
+        for (uint64_t seq = 1; seq <= 3000; seq++)
+            store_put_ttl(f.batch, 3, room, seq, &row);
+        fixture_write(&f, true);
+        kept = purge(&f, &of_slot);
+        store_remove_ttls(f.batch, 3, room);
+        fixture_write(&f, true);
+        set_option(&f, "target_file_size_base", "16000");
+        for (int i = 0; i < 2; i++)
+            assert_ok(store_compact(f.store, STORE_DELETE_LOG, &is_cut_short, &f.why));
+        store_snapshot_free(f.store, reader);
+        kept = purge(&f, &of_slot);
+    }
+    ck_assert_str_eq(kept, "nothing");
     store_purge_done(&of_slot);
     fixture_done(&f);
 }
@@ -618,7 +711,9 @@ Suite *suite_purge(void)
     tcase_add_loop_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level, 0, 2);
     tcase_add_test(tests, the_key_of_a_range_delete_is_not_moved_to_the_last_level);
     tcase_add_test(tests, a_running_compaction_does_not_keep_rows_for_a_released_snapshot);
-    tcase_add_loop_test(tests, a_later_range_delete_does_not_keep_a_removed_key, 0, CUTS);
+    tcase_add_loop_test(tests, a_later_range_delete_does_not_keep_a_removed_key, 0, LATER_REMOVALS);
+    tcase_add_test(tests, a_later_range_delete_does_not_keep_a_removed_user);
+    tcase_add_test(tests, later_removals_of_ttls_do_not_prolong_a_purge);
     tcase_add_test(tests, later_writes_to_the_same_keys_neither_hide_garbage_nor_block_a_purge);
     tcase_set_timeout(tests, 120);
     suite_add_tcase(suite, tests);
