@@ -141,6 +141,8 @@ def run(context):
         node.wait_ready()
     clients = [context.client(cluster, f"reader{i}") for i in range(READERS + 1)]
     young = young_stay(context, cluster, preloads, clients[0])
+    # From now on a majority can be an hour ahead, and messages then expire an hour early. The jumps must not add up.
+    set_age(cluster, YOUNG, "90m")
     context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=150)
     time.sleep(2)
     before = terms(cluster)
