@@ -1242,7 +1242,7 @@ paths:
         completes it by itself. The reply is 409 if the name belongs to a hold with another filter or reason, or if there
         are 256 other holds.
       parameters:
-      - $ref: '#/components/parameters/hold'
+      - $ref: '#/components/parameters/hold_name'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -1277,7 +1277,7 @@ paths:
         Messages that have expired meanwhile are deleted, unless another hold covers them. Refused deletes and held jobs are
         not repeated: send them again, a job with a new `salt`.
       parameters:
-      - $ref: '#/components/parameters/hold'
+      - $ref: '#/components/parameters/hold_name'
       - name: reason
         in: query
         required: true
@@ -6932,7 +6932,7 @@ components:
       schema:
         type: string
       example: support
-    hold:
+    hold_name:
       name: hold
       in: path
       required: true

@@ -51,3 +51,11 @@ def test_examples_are_accepted(daemon):
             target = concrete(name, channel_type=7, channel_id="example", slot=7)
             reply = client.ask(method.upper(), target, example)
             check(reply.status in (200, 201, 202), reply)
+
+
+def test_parameters_and_schemas_have_different_names(daemon):
+    """Generators make a type of each, with a name that ignores case and underscores."""
+    components = contract_of(daemon).document["components"]
+    schemas = {name.lower() for name in components["schemas"]}
+    same = [name for name in components["parameters"] if name.replace("_", "").lower() in schemas]
+    check(not same, "also the name of a schema:", same)
