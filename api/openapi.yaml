@@ -3187,6 +3187,7 @@ components:
           description: >-
             The message is deleted this long after its `timestamp`, with an ordinary delete (operator `retention`, reason
             `ttl`). 1 to 4294967295 whole seconds, as a duration like `"90s"`, `"24h"` or `"7d"`. Without a unit, it is seconds.
+            A number needs no quotes.
       required:
       - payload
     OriginalMembers:
@@ -3858,7 +3859,7 @@ components:
           minimum: 0
         before:
           type: string
-          description: RFC 3339, milliseconds since 1970, or a duration before now like -30d
+          description: RFC 3339, milliseconds since 1970, or a duration before now like -30d. A number needs no quotes.
         reason:
           type: string
           minLength: 0
@@ -6265,7 +6266,8 @@ components:
         before:
           type: string
           description: >-
-            only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
+            Only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d.
+            A number needs no quotes.
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then
@@ -6297,7 +6299,8 @@ components:
         before:
           type: string
           description: >-
-            only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
+            Only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d.
+            A number needs no quotes.
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then

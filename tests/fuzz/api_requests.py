@@ -14,6 +14,8 @@ from tests.system.api.lib import crc32c
 from .live_lib import mutate
 
 JSON, NDJSON = "application/json", "application/x-ndjson"
+# The contract gives each member one type, for the generators of clients. These words allow a number for a string.
+QUOTES_ARE_OPTIONAL = "A number needs no quotes"
 NUMBERS = [
     0,
     0,
@@ -295,7 +297,8 @@ class Generator:
 
     # ---- mutations --------------------------------------------------------------------------------
     def with_empty_values(self, rng, operation, caller, node):
-        """Yields a request for each parameter and each member of the body, in which only that one is empty."""
+        """Yields a request for each parameter and each member of the body, in which only that one is empty. A member
+        that is a string is also sent as a number."""
         for parameter in operation.parameters:
             request = self.request(rng, operation, caller, node, 0)
             request.values[parameter["in"]][parameter["name"]] = ""
@@ -303,11 +306,13 @@ class Generator:
             yield request
         schema = self.flat(rng, operation.bodies.get(JSON, {}).get("schema", {}))
         for name, member in schema.get("properties", {}).items():
-            request = self.request(rng, operation, caller, node, 0)
-            request.media = JSON
-            request.body = self.value(rng, caller, "", schema, operation.bodies[JSON].get("example"), 0) | {name: ""}
-            request.must_fail = self.forbids(name, "", member)
-            yield request
+            for wrong in ("", 0, 60) if "string" in self.contract.resolve(member).get("type", []) else ("",):
+                request = self.request(rng, operation, caller, node, 0)
+                request.media = JSON
+                request.body = self.value(rng, caller, "", schema, operation.bodies[JSON].get("example"), 0)
+                request.body[name] = wrong
+                request.must_fail = self.forbids(name, wrong, member)
+                yield request
 
     def mutate(self, rng, request, may_damage):
         """Changes a valid request in up to three ways."""
@@ -326,6 +331,8 @@ class Generator:
         schema = self.contract.resolve(schema)
         if value == "" and "type" in schema and schema.get("minLength") != 0:
             return f"'{name}' is empty"
+        if type(value) is int and QUOTES_ARE_OPTIONAL in schema.get("description", ""):
+            value = str(value)
         try:
             self.contract.fits_part(value, schema, f"'{name}':")
         except Failure as fault:
