@@ -44,7 +44,8 @@ def run(context):
     disk = faults.SmallDisk(context, node.data_dir, 2000)
     disk.fill(800 * MIB)
     node.start().wait_ready()
-    for free in (520, 600):
+    # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
+    for free in (520, 700):
         send_until_full(node)
         time.sleep(4)
         wait_for_compactions(cluster, node)
