@@ -51,6 +51,7 @@ def purge_waits(node, disk):
     delete(node, 2)
     expect(node.get(MESSAGES + "/3")[0] == 200, "a message cannot be read")
     node.kill()
+    disk.fill(48 * MIB)  # the node has shortened its log meanwhile, which can leave just enough for the purge
     with open(os.path.join(node.data_dir, "db/999999.sst"), "wb") as file:
         os.posix_fallocate(file.fileno(), 0, disk.free_bytes())
     node.start().wait_ready(60, path="/livez")
