@@ -77,15 +77,8 @@ void purge_discarded(struct group *group, raft_index from)
     purge_put_marker(group, STORE_SLOT_REMAINS, from);
 }
 
-/* Returns the kind of purge marker for the bytes that an install leaves in the files. Every install discards log
- * entries. A delta also removes dedup rows, and a full install removes all rows. */
-static enum store_slot_key mark_of_install(const struct group *group, bool is_full)
-{
-    if (group->applied == 0) /* the replica has no rows */
-        return STORE_SLOT_REMAINS;
-    return is_full ? STORE_SLOT_REPLACED : STORE_SLOT_EXPIRED;
-}
-
+/* Every install discards log entries. A full install also removes all rows, and a delta can remove dedup rows and user
+ * rows. That holds also for a replica that has applied nothing: it can have the rows of an unfinished install. */
 void purge_replaced(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -93,9 +86,13 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     /* The slot may already be purged up to the applied index. So if unapplied entries are discarded, the marker needs a
      * higher index, or it would count as purged. */
     raft_index discarded = group->last.index > group->applied ? group->applied + 1 : group->applied;
-    purge_put_marker(group, mark_of_install(group, is_full), MAX(index, discarded));
-    if (mark_of_install(group, is_full) == STORE_SLOT_EXPIRED) /* a delta can also remove user rows */
-        purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, MAX(index, discarded));
+    raft_index marked = MAX(index, discarded);
+    if (is_full) {
+        purge_put_marker(group, STORE_SLOT_REPLACED, marked);
+    } else {
+        purge_put_marker(group, STORE_SLOT_EXPIRED, marked);
+        purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marked);
+    }
     bool is_older = purged > index || (slot->part != NULL && slot->part->target > index);
     if (is_older)
         purge_dropped(group);

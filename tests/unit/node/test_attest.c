@@ -326,6 +326,20 @@ static void change_members(struct rig *rig, struct node_member_change change)
     test_call_done(&call);
 }
 
+/* Drains a node, so that slot 0 moves to the receiver. The log is shortened first, so it takes a full copy. */
+static void move_slot_0(struct rig *rig, node_id receiver)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_admin(rig->world, rig->leader, &call, 0, NODE_CALL_COMPACT, 0, false, 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+    node_id drained = 1;
+    while (drained == receiver || drained == rig->leader)
+        drained++;
+    change_members(rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
+}
+
 /* The copy has messages and has applied no entry. It learns of no delete. */
 static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
 {
@@ -337,15 +351,7 @@ static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
     const struct node *node = world_node(rig.world, receiver);
     for (int i = 0; i < 300; i++)
         (void)test_send(rig.world, rig.leader, "text");
-    struct test_call call;
-    ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &call, 0, NODE_CALL_COMPACT, 0, false, 9000), OK);
-    test_wait(rig.world, &call, 9000);
-    ck_assert_int_eq(call.call.err, OK);
-    test_call_done(&call);
-    node_id drained = 1;
-    while (drained == receiver || drained == rig.leader)
-        drained++;
-    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
+    move_slot_0(&rig, receiver);
     uint64_t revision = node_members(world_node(rig.world, rig.leader))->operation.revision;
     for (int i = 0; i < 1000 && node->groups[0].state != REPLICA_INSTALLING; i++)
         world_run(rig.world, 20);
@@ -369,6 +375,74 @@ START_TEST(no_node_signs_while_one_has_a_cancelled_copy)
     world_run(rig.world, PURGE_MS);
     (void)certify(&rig, &arena);
     arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+static void run_in_slot_0(struct rig *rig, struct blob *command)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, 0, command, 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
+    test_call_done(&call);
+}
+
+static void send_as(struct rig *rig, const char *uid)
+{
+    struct message_body body = {
+        .from_uid = bytes_of_string(uid), .payload = bytes_of_string("text"), .payload_encoding = PAYLOAD_UTF8};
+    struct command_part part = {.channel = test_channel("c"), .messages = &body, .messages_count = 1};
+    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    run_in_slot_0(rig, command_encode(&command));
+}
+
+/* Whether the node's index of users has u1. */
+static bool knows_u1(struct rig *rig, node_id id)
+{
+    struct row_user_channel row;
+    struct store *store = world_node(rig->world, id)->store;
+    return store_get_user_channel(store, NULL, 0, bytes_of_string("u1"), test_channel("c"), &row) == OK;
+}
+
+/* A new replica crashes during its first copy, and the others erase a user meanwhile. The second copy removes the rows
+ * of the first, although the replica has never applied an entry. */
+START_TEST(a_first_copy_that_begins_again_leaves_no_erased_user)
+{
+    struct rig rig = rig_of(NODES + 1);
+    node_id receiver = 1;
+    world_run(rig.world, 5000);
+    while (world_node(rig.world, receiver)->groups[0].holds)
+        receiver++;
+    send_as(&rig, "u1");
+    for (int i = 0; i < 100; i++) { /* these users follow u1 in the copy */
+        char uid[16];
+        snprintf(uid, sizeof(uid), "v%03d", i);
+        send_as(&rig, uid);
+    }
+    move_slot_0(&rig, receiver);
+    for (int i = 0; i < 30000 && !knows_u1(&rig, receiver); i++)
+        world_run(rig.world, 10);
+    ck_assert_uint_eq(world_node(rig.world, receiver)->groups[0].applied, 0);
+    world_crash(rig.world, receiver, MEMDISK_KEEP_ALL);
+    world_run(rig.world, 3 * NODE_CATCHUP_IDLE_MS); /* the sender gives up */
+
+    step_in(&rig, 0, DELETE_JOB_BEGIN, true);
+    run_in_slot_0(&rig, test_delete("c", 1, 1));
+    step_in(&rig, 0, DELETE_JOB_END, true);
+    raft_index ended = test_state(rig.world, rig.leader).applied_index;
+    ck_assert(!knows_u1(&rig, rig.leader));
+    world_run(rig.world, 30000);
+
+    test_start(rig.world, receiver);
+    ck_assert(knows_u1(&rig, receiver));
+    struct group *group = &world_node(rig.world, receiver)->groups[0];
+    for (int i = 0; i < 600 && purge_get(group) < ended; i++)
+        world_run(rig.world, 1000);
+    ck_assert_uint_ge(purge_get(group), ended);
+    ck_assert(!knows_u1(&rig, receiver));
+    ck_assert_uint_eq(test_state(rig.world, receiver).floor, 0); /* a floor would make it purge the whole slot */
+    ck_assert_uint_eq(memdisk_count_old_names(rig.world->machines[receiver].disk, 0), 0);
     rig_free(&rig);
 }
 END_TEST
@@ -625,7 +699,7 @@ Suite *suite_attest(void)
         the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
         a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache, no_node_signs_while_one_has_a_cancelled_copy,
         a_replica_is_purged_after_its_rows_are_removed, a_former_replica_counts_for_deletes_until_it_has_purged,
-        a_cancelled_job_is_not_signed, a_certificate_needs_no_particular_node,
-        retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
-        the_time_of_a_purge_survives_later_ones_and_a_restart);
+        a_first_copy_that_begins_again_leaves_no_erased_user, a_cancelled_job_is_not_signed,
+        a_certificate_needs_no_particular_node, retries_and_refusals_neither_delay_nor_change_a_certificate,
+        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
 }
