@@ -76,7 +76,7 @@ struct msg_merge_options {
 
 struct msg_merge_result {
     uint64_t messages, channels; /* written */
-    bool needs_purge;            /* messages were written and then removed */
+    bool needs_purge;            /* rows were written and then removed */
     bool has_undone;             /* the slot had the delete or job of `undo` */
     uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */
 };

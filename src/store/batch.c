@@ -34,6 +34,7 @@ void store_batch_clear(struct store_batch *batch)
     raftlog_batch_clear(&batch->log);
     batch->bytes = 0;
     batch->count = batch->tombstones = batch->applied_count = 0;
+    batch->has_removals = false;
 }
 
 /* Bytes that RocksDB needs for an operation in addition to its key and value. */
@@ -54,6 +55,11 @@ bool store_batch_has_rows(const struct store_batch *batch)
     return batch->count > 0;
 }
 
+bool store_batch_has_removals(const struct store_batch *batch)
+{
+    return batch->has_removals;
+}
+
 void store_batch_put(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {
     struct engine *engine = batch->store->engine;
@@ -68,6 +74,7 @@ void store_batch_remove(struct store_batch *batch, enum store_family family, con
     engine->ops->batch_delete(engine, batch->rows, family, key_bytes(key));
     batch->bytes += key->len + OPERATION_BYTES;
     batch->count++;
+    batch->has_removals = true;
 }
 
 void store_batch_remove_range(struct store_batch *batch, enum store_family family, const struct store_key *start,
@@ -78,6 +85,7 @@ void store_batch_remove_range(struct store_batch *batch, enum store_family famil
     batch->bytes += start->len + end->len + OPERATION_BYTES;
     batch->count++;
     batch->tombstones++;
+    batch->has_removals = true;
 }
 
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row)

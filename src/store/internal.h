@@ -55,6 +55,7 @@ struct store_batch {
     struct buf value;          /* the row being encoded */
     size_t bytes;
     uint32_t count, tombstones;
+    bool has_removals;
     struct applied *applied; /* owned; the applied positions that this batch writes */
     uint32_t applied_count, applied_capacity;
 };

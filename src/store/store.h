@@ -95,8 +95,9 @@ const struct store_identity *store_identity(const struct store *store);
 struct store_batch *store_batch_new(struct store *store);
 void store_batch_free(struct store_batch *batch);
 void store_batch_clear(struct store_batch *batch);
-size_t store_batch_bytes(const struct store_batch *batch);   /* approximate size on disk */
-uint32_t store_batch_count(const struct store_batch *batch); /* number of operations */
+size_t store_batch_bytes(const struct store_batch *batch);      /* approximate size on disk */
+uint32_t store_batch_count(const struct store_batch *batch);    /* number of operations */
+bool store_batch_has_removals(const struct store_batch *batch); /* whether it removes a row or a range of rows */
 /* Writes the batch, and empties it even on failure. With sync, this write and all earlier calls of store_write are
  * durable when the call returns. To sync only earlier writes, pass an empty batch with sync.
  * The rows are one atomic write, and the changes to the Raft log are another. If the batch has both, the rows are

@@ -56,7 +56,6 @@ static void remove_message(struct msg_merge *merge, struct channel name, uint64_
         store_remove_edit(merge->batch, slot, name, seq);
     assert_in_tests(merge->result.messages > 0);
     merge->result.messages--;
-    merge->result.needs_purge = true;
 }
 
 /* Writes a message again with the new running totals. They count it as it is now, so its edits have no excess. */

@@ -20,6 +20,7 @@ enum { BATCH_BYTES = 1 << 20 };
 
 enum err merge_write(struct msg_merge *merge, struct why *why)
 {
+    merge->result.needs_purge |= store_batch_has_removals(merge->batch);
     return store_write_applied(merge->options.store, merge->batch, why);
 }
 
@@ -350,8 +351,9 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
     store_put_applied(merge->batch, slot, &(struct row_applied){applied.index, applied.term, merge->digest});
     merge->result.channels = merge->state.channels;
+    err = merge_write(merge, why);
     *ret = merge->result;
-    return merge_write(merge, why);
+    return err;
 }
 
 static void free_merged(struct msg_catalog *decider)

@@ -540,6 +540,26 @@ START_TEST(a_repeated_slot_leaves_no_bytes)
 }
 END_TEST
 
+/* A restore writes the job that it undoes, and its block, and then removes them. No later purge covers these keys, so
+ * the name would outlast a second erasure of the user. */
+START_TEST(an_undone_job_leaves_no_name)
+{
+    const struct msg_undo mistake = {.job = bytes_of_string("delete-1")};
+    struct command_delete_job job = {DELETE_JOB_BEGIN, mistake.job, .selection.from_uid = bytes_of_string("ann"),
+                                     .blocks = true, .erases = true};
+    begin();
+    sources[0] = past_backup(past, NULL);
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+    sources[1] = past_backup(past, NULL);
+    undo = &mistake;
+    ck_assert_int_eq(restore(2), OK);
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        ck_assert_uint_eq(memdisk_count_old_names(result.disk, slot), 0);
+    end();
+}
+END_TEST
+
 START_TEST(a_differential_backup_does_not_grow_with_older_messages)
 {
     size_t first_len = 0;
@@ -589,15 +609,15 @@ END_TEST
 
 Suite *suite_cases(void)
 {
-    return UNIT_SUITE("cases", 60, a_flipped_bit_costs_one_slot_and_every_cut_is_found,
-                      an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read,
-                      a_missing_frame_is_found, sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
-                      a_replica_with_an_unknown_position_is_a_loss, a_replica_whose_rows_end_before_its_log_is_a_loss,
-                      a_replica_in_the_middle_of_an_install_is_a_loss,
-                      a_differential_backup_must_have_all_deleted_ranges, a_lost_log_takes_back_the_time,
-                      the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
-                      other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
-                      an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
-                      a_forgotten_name_keeps_its_last_seq, a_repeated_slot_leaves_no_bytes,
-                      a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);
+    return UNIT_SUITE(
+        "cases", 60, a_flipped_bit_costs_one_slot_and_every_cut_is_found,
+        an_older_source_supplies_what_a_damaged_one_lacks, frames_in_a_payload_are_not_read, a_missing_frame_is_found,
+        sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
+        a_replica_with_an_unknown_position_is_a_loss, a_replica_whose_rows_end_before_its_log_is_a_loss,
+        a_replica_in_the_middle_of_an_install_is_a_loss, a_differential_backup_must_have_all_deleted_ranges,
+        a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
+        other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
+        an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
+        a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name,
+        a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);
 }
