@@ -28,7 +28,12 @@ struct fake_channel {
     struct stored *messages;
     uint64_t count, capacity, deletes;
     struct ranges deleted;
-    struct fake_channel *next;
+};
+
+/* The channels of a slot, sorted by name. */
+struct fake_slot {
+    struct fake_channel **channels;
+    uint32_t count, capacity;
 };
 
 struct fake_record {
@@ -49,7 +54,7 @@ struct node {
     bool ends;
     struct list calls;
     struct map *channels;
-    struct fake_channel *newest_channel;
+    struct fake_slot slots[FAKE_SLOTS];
     struct arena arena;
     struct fake_record *records;  /* newest first */
     struct fake_job *delete_jobs; /* likewise */
@@ -91,6 +96,36 @@ static struct fake_channel *find(struct node *node, struct channel channel)
     return map_find(node->channels, key_of(channel, text));
 }
 
+static int compare_names(struct channel a, struct channel b)
+{
+    if (a.type != b.type)
+        return a.type < b.type ? -1 : 1;
+    return bytes_compare(a.id, b.id);
+}
+
+/* Returns the position of the slot's first channel that does not sort before `name`. */
+static uint32_t position_of(const struct fake_slot *slot, struct channel name)
+{
+    uint32_t low = 0, high = slot->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (compare_names(slot->channels[middle]->name, name) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static void add_to_slot(struct fake_slot *slot, struct fake_channel *channel)
+{
+    uint32_t at = position_of(slot, channel->name);
+    slot->channels = alloc_grow(slot->channels, slot->count, &slot->capacity, sizeof(*slot->channels));
+    memmove(&slot->channels[at + 1], &slot->channels[at], (slot->count - at) * sizeof(*slot->channels));
+    slot->channels[at] = channel;
+    slot->count++;
+}
+
 static struct fake_channel *get_or_make(struct node *node, struct channel channel)
 {
     uint8_t text[CHANNEL_ID_MAX_BYTES + 1];
@@ -102,8 +137,7 @@ static struct fake_channel *get_or_make(struct node *node, struct channel channe
     ranges_init(&found->deleted);
     found->name = (struct channel){channel.type, arena_copy(&node->arena, channel.id)};
     map_put(node->channels, key_of(channel, text), found);
-    found->next = node->newest_channel;
-    node->newest_channel = found;
+    add_to_slot(&node->slots[channel_slot(channel, FAKE_SLOTS)], found);
     return found;
 }
 
@@ -628,21 +662,11 @@ static enum err get_channel(struct node *node, struct channel name, struct arena
     return OK;
 }
 
-static int compare_channels(const void *a, const void *b)
-{
-    const struct msg_channel *x = a, *y = b;
-    if (x->channel.type != y->channel.type)
-        return x->channel.type < y->channel.type ? -1 : 1;
-    return bytes_compare(x->channel.id, y->channel.id);
-}
-
 static bool is_wanted(const struct msg_channels_query *query, const struct fake_channel *channel)
 {
-    struct msg_channel a = {.channel = channel->name}, b = {.channel = query->after};
-    return channel_slot(channel->name, FAKE_SLOTS) == query->slot &&
-           (query->type < 0 || channel->name.type == query->type) &&
+    return (query->type < 0 || channel->name.type == query->type) &&
            bytes_has_prefix(channel->name.id, query->prefix) &&
-           (query->after.id.len == 0 || compare_channels(&a, &b) > 0);
+           (query->after.id.len == 0 || compare_names(channel->name, query->after) > 0);
 }
 
 static enum err list_channels(struct node *node, const struct msg_channels_query *query, struct arena *arena,
@@ -651,16 +675,18 @@ static enum err list_channels(struct node *node, const struct msg_channels_query
     (void)why;
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&node->lock);
-    struct msg_channel *found = arena_alloc(arena, (map_count(node->channels) + 1) * sizeof(*found));
-    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next)
-        if (is_wanted(query, at))
-            fill_channel(node, at, arena, &found[ret->count++]);
-    node->listed += MIN(ret->count, query->limit);
+    const struct fake_slot *slot = &node->slots[query->slot];
+    struct msg_channel *found = arena_alloc(arena, (MIN(slot->count, query->limit) + 1) * sizeof(*found));
+    for (uint32_t i = query->after.id.len == 0 ? 0 : position_of(slot, query->after); i < slot->count; i++) {
+        if (!is_wanted(query, slot->channels[i]))
+            continue;
+        ret->more = ret->count == query->limit;
+        if (ret->more)
+            break;
+        fill_channel(node, slot->channels[i], arena, &found[ret->count++]);
+    }
+    node->listed += ret->count;
     mutex_unlock(&node->lock);
-    qsort(found, ret->count, sizeof(*found), compare_channels);
-    ret->more = ret->count > query->limit;
-    if (ret->more)
-        ret->count = query->limit;
     ret->channels = found;
     return OK;
 }
@@ -975,6 +1001,8 @@ void fake_node_free(struct node *node)
     mutex_unlock(&node->lock);
     thread_join(&node->loop);
     map_free(node->channels, free_channel);
+    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
+        free(node->slots[slot].channels);
     jobs_free(node->jobs);
     arena_done(&node->arena);
     mutex_done(&node->lock);
@@ -1213,20 +1241,11 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
-static int compare_names(struct channel a, struct channel b)
-{
-    return compare_channels(&(struct msg_channel){.channel = a}, &(struct msg_channel){.channel = b});
-}
-
 /* The first channel of the slot at or after `from`. */
 static struct fake_channel *channel_from(struct node *node, uint32_t slot, struct channel from)
 {
-    struct fake_channel *ret = NULL;
-    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next)
-        if (channel_slot(at->name, FAKE_SLOTS) == slot && compare_names(at->name, from) >= 0 &&
-            (ret == NULL || compare_names(at->name, ret->name) < 0))
-            ret = at;
-    return ret;
+    uint32_t at = position_of(&node->slots[slot], from);
+    return at < node->slots[slot].count ? node->slots[slot].channels[at] : NULL;
 }
 
 /* An answer has at most two messages, so that every test continues after answers. */
