@@ -182,6 +182,11 @@ def test_status(cluster):
     check(out.count("cluster   lethe") == 2 and "\x1b" not in out, out)
 
 
+def watchable_environment(cluster):
+    """The environment for a lethectl that is passed to asked_by. Without core files, only root can read its /proc."""
+    return dict(os.environ, LETHE_SERVER=cluster.servers(), LETHE_CORE_FILES="1")
+
+
 def asked_by(cluster, process):
     """The nodes to which the process has HTTP connections."""
     folder = f"/proc/{process.pid}/fd"
@@ -194,7 +199,7 @@ def asked_by(cluster, process):
 
 def test_tail(cluster):
     """shows new messages once and in order, and deletes, also when the node of its stream is killed"""
-    environment = dict(os.environ, LETHE_SERVER=cluster.servers(), LETHE_CORE_FILES="1")  # lets asked_by read /proc
+    environment = watchable_environment(cluster)
     path = os.path.join(cluster.directory, "tail.out")
     good(cluster, "send", "2/tail", "0")
     with open(path, "w", encoding="utf-8") as file:
@@ -263,7 +268,7 @@ def test_user(cluster):
     good(cluster, "import", path)
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
     check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["messages"] == count, "messages")
-    environment = dict(os.environ, LETHE_SERVER=cluster.servers())
+    environment = watchable_environment(cluster)
     with subprocess.Popen(
         [LETHECTL, "user", "export", "ann/1", "--quiet"],
         env=environment,
