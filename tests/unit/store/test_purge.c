@@ -455,6 +455,47 @@ START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
 }
 END_TEST
 
+static bool is_in_a_file(const struct fixture *f, struct bytes name)
+{
+    char path[700];
+    struct file_names names;
+    bool ret = false;
+    snprintf(path, sizeof(path), "%s/db", f->dir);
+    assert_ok(file_list(path, &names, NULL));
+    for (size_t i = 0; i < names.count; i++) {
+        struct buf file = BUF_INIT;
+        snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
+        if (file_read(path, 1 << 27, &file, NULL) == OK && file.len > 0)
+            ret |= memmem(file.data, file.len, name.data, name.len) != NULL;
+        buf_done(&file);
+    }
+    file_names_done(&names);
+    return ret;
+}
+
+/* A flush drops a row that was removed in the same memtable, and writes only its tombstone. */
+START_TEST(a_tombstone_without_its_row_is_purged)
+{
+    struct fixture f;
+    struct rng rng = rng_of(1);
+    struct store_purge of_names = {0};
+    const struct bytes name = TEXT("Zq7#xW2!pK");
+    fixture_open(&f, ON_ROCKS);
+    write_noise(&f, &rng, 2000);
+    store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    fixture_write(&f, true);
+    flush_to_level(&f, 6, "256000000");
+    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    store_remove_user_channel(f.batch, 3, name, channel_of(2, "a"));
+    write_noise(&f, &rng, 1);
+    store_purge_add_names(&of_names, 3);
+    unit_wait_for(strcmp(purge(&f, &of_names), "nothing") == 0);
+    ck_assert(!is_in_a_file(&f, name));
+    store_purge_done(&of_names);
+    fixture_done(&f);
+}
+END_TEST
+
 /* A compaction keeps the rows of the snapshots that existed when it began. Its tables are newer than the purge. */
 START_TEST(a_running_compaction_does_not_keep_rows_for_a_released_snapshot)
 {
@@ -570,24 +611,6 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
     fixture_done(&f);
 }
 END_TEST
-
-static bool is_in_a_file(const struct fixture *f, struct bytes name)
-{
-    char path[700];
-    struct file_names names;
-    bool ret = false;
-    snprintf(path, sizeof(path), "%s/db", f->dir);
-    assert_ok(file_list(path, &names, NULL));
-    for (size_t i = 0; i < names.count; i++) {
-        struct buf file = BUF_INIT;
-        snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
-        if (file_read(path, 1 << 27, &file, NULL) == OK && file.len > 0)
-            ret |= memmem(file.data, file.len, name.data, name.len) != NULL;
-        buf_done(&file);
-    }
-    file_names_done(&names);
-    return ret;
-}
 
 /* A delta removes the whole index of users with a range delete. */
 START_TEST(a_later_range_delete_does_not_keep_a_removed_user)
@@ -709,6 +732,7 @@ Suite *suite_purge(void)
     tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
     tcase_add_test(tests, an_automatic_compaction_does_not_carry_rows_away_from_a_purge);
     tcase_add_loop_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level, 0, 2);
+    tcase_add_test(tests, a_tombstone_without_its_row_is_purged);
     tcase_add_test(tests, the_key_of_a_range_delete_is_not_moved_to_the_last_level);
     tcase_add_test(tests, a_running_compaction_does_not_keep_rows_for_a_released_snapshot);
     tcase_add_loop_test(tests, a_later_range_delete_does_not_keep_a_removed_key, 0, LATER_REMOVALS);
