@@ -261,10 +261,6 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->last_index = command->last_index;
     row->held_messages = command->held_messages;
     remove_running(slot, row);
-    /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
-     * themselves may still be in the files. */
-    if (row->erases)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     return OK;
 }
 
@@ -285,6 +281,11 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
         return err;
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
+    /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
+     * themselves may still be in the files. Purge also after each later change of the job, because the leader records a
+     * job as purged only when its last change is (msg_find_unproven). */
+    if (row.state != DELETE_JOB_RUNNING && row.erases)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     bool may_keep_name = row.state == DELETE_JOB_RUNNING || row.blocks;
     assert(may_keep_name || row.selection.from_uid.len == 0);
     put_job(msg, slot, entry, old, &row);

@@ -626,6 +626,27 @@ START_TEST(the_end_of_a_block_does_not_change_a_certificate)
 }
 END_TEST
 
+/* A job that has deleted nothing in the slot changes after its end, while readers delay its purge. The leader then waits
+ * for the purge of this change. */
+START_TEST(a_change_after_the_end_does_not_delay_a_certificate)
+{
+    struct rig rig = rig_new();
+    struct store_snapshot *readers[NODES + 1];
+    rig.blocks = true;
+    for (node_id id = 1; id <= NODES; id++)
+        readers[id] = store_snapshot_new(world_node(rig.world, id)->store);
+    step_in(&rig, 0, DELETE_JOB_BEGIN, true);
+    world_run(rig.world, 10000);
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 0);
+    step_in(&rig, 0, DELETE_JOB_UNBLOCK, false);
+    for (node_id id = 1; id <= NODES; id++)
+        store_snapshot_free(world_node(rig.world, id)->store, readers[id]);
+    world_run(rig.world, PURGE_MS);
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 1);
+    rig_free(&rig);
+}
+END_TEST
+
 /* It has deleted nothing. But messages that were deleted earlier can be the user's, too. */
 START_TEST(nodes_sign_a_job_when_they_have_purged_all_slots)
 {
@@ -701,5 +722,6 @@ Suite *suite_attest(void)
         a_replica_is_purged_after_its_rows_are_removed, a_former_replica_counts_for_deletes_until_it_has_purged,
         a_first_copy_that_begins_again_leaves_no_erased_user, a_cancelled_job_is_not_signed,
         a_certificate_needs_no_particular_node, retries_and_refusals_neither_delay_nor_change_a_certificate,
-        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
+        the_end_of_a_block_does_not_change_a_certificate, a_change_after_the_end_does_not_delay_a_certificate,
+        the_time_of_a_purge_survives_later_ones_and_a_restart);
 }
