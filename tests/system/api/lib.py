@@ -18,7 +18,7 @@ class Client(Connection):
     replies = []
 
     def __init__(self, daemon, record=True):
-        super().__init__(daemon.port, 40, daemon.trust)
+        super().__init__(daemon.port, 50, daemon.trust)  # the longest wait of a request is 45 s
         self.record = record
 
     def exchange(self, method, target, body, headers):
