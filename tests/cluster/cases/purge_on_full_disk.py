@@ -15,6 +15,7 @@ CI_SECONDS = 15
 SECONDS = 15
 MIB = 1 << 20
 STORAGE = {"memory_bytes": "32MiB", "soft_free_bytes": "128MiB", "hard_free_bytes": "64MiB", "ballast_bytes": 0}
+LEFT_BYTES = 36 * MIB  # a compaction stops at half of hard_free_bytes, so it can begin, but no table fits
 MESSAGES = "/v1/channels/2/big/messages"
 
 
@@ -31,27 +32,34 @@ def wait_for(node, gone, **wanted):
     wait_until(is_so, 120, f"delete {gone} has {wanted}", pause=0.2)
 
 
-def compaction_fails(node):
+def compact(node):
+    """Returns the job when it has ended."""
     job = "/v1/jobs/" + ask(node, "POST", "/v1/admin/compactions", {"family": "messages"}, 202)[1]["id"]
     wait_until(lambda: ask(node, "GET", job)[1]["state"] not in ("queued", "running"), 60, "the compaction ends")
-    state = ask(node, "GET", job)[1]
-    expect(state["state"] == "failed" and "free space" in json.dumps(state), f"the compaction: {state}")
+    return ask(node, "GET", job)[1]
 
 
-def purge_waits(node, disk):
+def store_messages(node):
+    """Ends with a compaction, so that none is running when the disk is filled: its end would free space."""
     for _ in range(120):
         status, _, _ = node.get(
             MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"}
         )
         expect(status == 201, f"a send gives {status}")
-    disk.fill(48 * MIB)
+    job = compact(node)
+    expect(job["state"] == "done", f"the first compaction: {job}")
+
+
+def purge_waits(node, disk):
+    store_messages(node)
+    disk.fill(LEFT_BYTES)
     gone = delete(node, 1)
     wait_for(node, gone, blocked_by=["disk"])
-    compaction_fails(node)
+    job = compact(node)
+    expect(job["state"] == "failed" and "free space" in json.dumps(job), f"the compaction: {job}")
     delete(node, 2)
     expect(node.get(MESSAGES + "/3")[0] == 200, "a message cannot be read")
     node.kill()
-    disk.fill(48 * MIB)  # the node has shortened its log meanwhile, which can leave just enough for the purge
     with open(os.path.join(node.data_dir, "db/999999.sst"), "wb") as file:
         os.posix_fallocate(file.fileno(), 0, disk.free_bytes())
     node.start().wait_ready(60, path="/livez")
@@ -63,6 +71,8 @@ def purge_waits(node, disk):
 def run(context):
     _, node = context.single(settings={"storage": STORAGE})
     disk = faults.SmallDisk(context, node.data_dir, 500)
+    # The Raft log gets its own disk. Otherwise the node would shorten it, and so make room for the purge.
+    faults.SmallDisk(context, os.path.join(node.data_dir, "log"), 500)
     node.start().wait_ready()
     try:
         purge_waits(node, disk)
