@@ -193,6 +193,15 @@ class Tenancy(TemporaryCluster):
         self.generation += 1
         return self.fill([(TYPE, name) for name in self.channels(self.generation)], "text", USERS)
 
+    def fill_and_erase(self):
+        """Also makes deletes that have a certificate: the admin's requests can remove the records of older ones."""
+        self.fill_inside()
+        path = path_of((TYPE, self.channels(self.generation)[0])) + "/deletes"
+        for seq in range(1, 6):  # a hold may refuse them
+            reply = self.ask(self.operator, "POST", path, {"start_seq": seq, "end_seq": seq, "erase": True}, None)
+        if reply.json.get("delete_id"):
+            self.ask(self.operator, "GET", f"/v1/deletes/{reply.json['delete_id']}?wait_for=purged&wait=4s", None, None)
+
     def fill_outside(self, count=30):
         return self.fill(OUTSIDE, MARKER, USERS + [MARKER], count)
 

@@ -269,7 +269,7 @@ class Round:
         cluster = self.cluster
         operations = [one for one in self.operations if not changes_nodes(one)]
         cluster.fill_outside()  # while streams of the tenant are open
-        self.insist(operations, cluster.operator, cluster.fill_inside)
+        self.insist(operations, cluster.operator, cluster.fill_and_erase)
         self.send_empty_values(operations, cluster.operator)
         self.run_part(
             "all",
