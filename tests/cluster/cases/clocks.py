@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The wall clocks of one or all nodes are an hour wrong, or jump many times a second, under load. Later a
-leader is paused for 60 s while requests wait in its sockets. No read returns old data, and clocks cause
-no elections. A leader whose clock is an hour ahead deletes no message that is younger than the retention
-of its channel."""
+leader is paused for 60 s while requests wait in its sockets. No read returns old data. One wrong clock causes
+no elections; several can, because a node without the time of a majority hands over its slots. A leader whose
+clock is an hour ahead deletes no message that is younger than the retention of its channel."""
 import json
 import threading
 import time
@@ -18,6 +18,7 @@ LOOKED_S = 13  # one pass over all slots, and the pause of 10 s after it
 YOUNG = (2, "young")
 CHANNEL = (2, "clocks")
 READERS = 6
+ONE_CLOCK_ROUNDS = 3
 
 
 class Strobe(threading.Thread):
@@ -42,8 +43,12 @@ class Strobe(threading.Thread):
         return self.jumps
 
 
-def terms(cluster):
-    return [max(cluster.slot(node, slot)["term"] for node in cluster.nodes) for slot in range(cluster.slot_count)]
+def term_of(cluster, slot):
+    return max(cluster.slot(node, slot)["term"] for node in cluster.nodes)
+
+
+def link_timeouts(cluster):
+    return sum(node.log_text().count("no data from the peer for too long") for node in cluster.nodes)
 
 
 def set_age(cluster, channel, age):
@@ -57,7 +62,27 @@ def set_age(cluster, channel, age):
     expect(status == 200, f"setting the retention returned {status} {body[:200]}")
 
 
-def lying(context, cluster, preloads):
+def one_lying(cluster, preloads):
+    """The clock of a leader is ahead, then behind, then it jumps. The node keeps its slot and its links. Returns
+    the number of rounds in which it did not."""
+    disturbed = 0
+    for _ in range(ONE_CLOCK_ROUNDS):
+        before = term_of(cluster, 0), link_timeouts(cluster)
+        preload = preloads[cluster.leader(0).id - 1]
+        for error_s in (HOUR, -HOUR):
+            preload.clock(error_s)
+            time.sleep(4)
+        strobe = Strobe([preload])
+        time.sleep(2)
+        strobe.stop()
+        time.sleep(2)  # all nodes learn that the clock is right again
+        disturbed += (term_of(cluster, 0), link_timeouts(cluster)) != before
+    # A timer that used the wall clock would disturb each round. A busy machine can disturb one now and then.
+    expect(disturbed < ONE_CLOCK_ROUNDS, "one wrong clock caused an election or the timeout of a link in each round")
+    return disturbed
+
+
+def lying(context, preloads):
     """In turn: one node's clock is wrong, all clocks are wrong, one clock jumps, all clocks jump."""
     jumps, end = 0, time.monotonic() + context.seconds
     cases = [
@@ -141,19 +166,15 @@ def run(context):
         node.wait_ready()
     clients = [context.client(cluster, f"reader{i}") for i in range(READERS + 1)]
     young = young_stay(context, cluster, preloads, clients[0])
+    disturbed = one_lying(cluster, preloads)
     # From now on a majority can be an hour ahead, and messages then expire an hour early. The jumps must not add up.
     set_age(cluster, YOUNG, "90m")
     context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=150)
     time.sleep(2)
-    before = terms(cluster)
-    rounds, jumps = lying(context, cluster, preloads)
-    elections = sum(after - earlier for after, earlier in zip(terms(cluster), before))
-    # A timer that used the wall clock would expire at each jump. A busy machine can cost an election now and
-    # then.
-    expect(elections < rounds, f"{elections} elections with {rounds} wrong clocks and {jumps} jumps")
+    rounds, jumps = lying(context, preloads)
     sent = long_sleep(context, cluster, clients)
     context.note(
-        f"{rounds} wrong clocks, {jumps} jumps, {elections} elections; {sent} sends while a leader was "
-        f"paused for {SLEEP_S} s; {young} young messages remain"
+        f"{disturbed} of {ONE_CLOCK_ROUNDS} rounds with one wrong clock were disturbed; then {rounds} wrong clocks and "
+        f"{jumps} jumps; {sent} sends while a leader was paused for {SLEEP_S} s; {young} young messages remain"
     )
     context.finish(cluster)
