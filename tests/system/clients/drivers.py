@@ -61,7 +61,7 @@ class Driver:
     def exchange(self, line):
         raise NotImplementedError
 
-    def connect(self, servers, is_direct=True, timeout=2, retry_for=60):
+    def connect(self, servers, is_direct=True, timeout=15, retry_for=60):
         self("connect", servers, is_direct, timeout=timeout, retry_for=retry_for)
 
     def spelling(self, name):

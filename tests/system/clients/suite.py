@@ -410,7 +410,7 @@ def test_a_tail_resumes_at_each_event(_nodes, call):
 
 def many_open_rooms(nodes, call):
     """With a connection for each tail or each tab, a browser would have none left for the sends."""
-    call.connect(nodes.node(1).address, timeout=15, retry_for=0)
+    call.connect(nodes.node(1).address, retry_for=0)
     try:
         for as_tabs in (False, True):
             tails = call("send_to_open_rooms", [f"8/{call.name}-{as_tabs}-{n}" for n in range(8)], as_tabs=as_tabs)
@@ -435,7 +435,8 @@ def kills_and_pauses(nodes, drivers):
         tails = []
         for call in drivers:
             follower = ProcessDriver(stack, "plain" if call.is_python else "node")
-            follower.connect(nodes.servers())
+            for client in (call, follower):
+                client.connect(nodes.servers(), timeout=2)  # each request to a paused node takes this long
             tails.append(pool.submit(follower, "tail", f"5/{call.name}", after_seq=0, heartbeat=2, take=len(ROUNDS)))
         for number, node in zip(ROUNDS, nodes.nodes * 2):
             is_kill = number <= len(ROUNDS) // 2
