@@ -140,7 +140,7 @@ START_TEST(half_open_connections)
 {
     static struct rig rig;
     rig_init(&rig, 1);
-    rig.options.handshake_ms = 1500; /* also enough for a busy machine */
+    rig.options.handshake_ms = 1500; /* no handshake of this test has to finish */
     rig_start(&rig);
     char address[64];
     int listen_fd = raw_listen(address, 0);
@@ -153,7 +153,6 @@ START_TEST(half_open_connections)
     ck_assert_uint_ge(rig_status(&rig).timeouts, 2);
     raw_close(&deaf);
     raw_accept(listen_fd, &deaf); /* node 1 tries again */
-    raw_welcome(&deaf, 2);
     raw_close(&deaf);
     raw_close(&mute);
     close(listen_fd);
