@@ -14,6 +14,22 @@ def ask(node, method, path, body=None, expect_status=None):
     return reply.status, reply.json
 
 
+def refuse(node, method, path, body, statuses, words):
+    """Checks that an admin request gets one of the statuses, and a detail with all of the words."""
+
+    def final_reply():
+        """A request gets 503 while the previous change is being written."""
+        reply = ask(node, method, path, body)
+        return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
+
+    status, document = wait_until(final_reply, 20, f"a reply to {method} {path}")
+    text = document.get("detail", "")
+    expect(
+        status in statuses and all(word in text for word in words),
+        f"{method} {path} {body}: {status} {document}, not {statuses} with {words}",
+    )
+
+
 def make_joiner(context, cluster, node_id):
     """Creates a node with an empty folder that can join the cluster. It is neither started nor in
     cluster.nodes."""

@@ -5,26 +5,12 @@ nodes that belong to another cluster or have another slot count."""
 import time
 
 from tests.lib.context import expect, wait_until
-from tests.lib.members import add, ask, insist, make_joiner, placement, wait_done
+from tests.lib.members import add, ask, insist, make_joiner, placement, refuse, wait_done
 
 TITLE = "invalid admin requests about nodes change nothing"
 CI_SECONDS = 0
 SECONDS = 10
 SLOW = {"cluster": {"catchup_bytes_per_second": "64KiB"}}
-
-
-def refuse(node, method, path, body, statuses, words):
-    def final_reply():
-        """A request gets 503 while the previous change is being written."""
-        reply = ask(node, method, path, body)
-        return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
-
-    status, document = wait_until(final_reply, 20, f"a reply to {method} {path}")
-    text = document.get("detail", "")
-    expect(
-        status in statuses and all(word in text for word in words),
-        f"{method} {path} {body}: {status} {document}, not {statuses} with {words}",
-    )
 
 
 def foreign(context, cluster, node_id, **own):

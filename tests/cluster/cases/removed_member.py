@@ -6,7 +6,7 @@ import http.client
 import time
 
 from tests.lib.context import expect, wait_until
-from tests.lib.members import add, ask, make_joiner, remove, wait_done
+from tests.lib.members import add, ask, make_joiner, refuse, remove, wait_done
 
 TITLE = "a removed node returns and is refused"
 CI_SECONDS = 0
@@ -50,8 +50,8 @@ def run(context):
     wait_until(lambda: code_of(third) is not None, 10, "node 3 replies")
     expect(code_of(third) == (503, "node_removed"), "the removed node serves again after another start")
     third.kill()
-    status, document = ask(cluster.node(1), "POST", "/v1/admin/nodes", {"name": "3", "address": "127.0.0.1:1"})
-    expect(status == 409 and "no node answers" in document["detail"], f"{status} {document}")
+    nobody = {"name": "3", "address": "127.0.0.1:1"}
+    refuse(cluster.node(1), "POST", "/v1/admin/nodes", nobody, [409], ["no node answers"])
     add(context, cluster, make_joiner(context, cluster, 4))
     wait_done(cluster.nodes)
     load.nodes = list(cluster.nodes)
