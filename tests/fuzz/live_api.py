@@ -66,6 +66,7 @@ class Round:
         self.open = collections.deque()
         self.recent = collections.deque(maxlen=3)
         self.findings = {}  # one example of each kind
+        self.unreached = {}  # {(operation, caller): {status: count}} of those that `insist` could not make succeed
         self.sent = 0
         self.statuses = collections.defaultdict(collections.Counter)  # {(operation, caller): {status: count}}
 
@@ -247,8 +248,7 @@ class Round:
                     self.open[-1].receive(0.05, has_head)
         for operation in operations:
             if not self.has_succeeded(operation, caller):
-                statuses = dict(self.statuses[operation.name, caller.name])
-                self.findings[operation.name] = f"{operation.name} never succeeded for the {caller.name}: {statuses}"
+                self.unreached[operation.name, caller.name] = dict(self.statuses[operation.name, caller.name])
 
     # ---- the parts of a round ---------------------------------------------------------------------
     def run_tenant(self, count):
@@ -333,11 +333,11 @@ def status_of(reply):
     return 503 if is_refused else reply.status
 
 
-def run_round(seed, count, is_verbose, totals):
+def run_round(seed, count, is_verbose, rounds):
     with Tenancy() as cluster:
         one, begun = Round(cluster, seed), time.monotonic()
         one.run(count)
-    totals.append(one.sent)
+    rounds.append(one)
     if is_verbose:
         for (operation, caller), statuses in sorted(one.statuses.items()):
             print(f"     {operation:24} {caller:7}", *(f"{status}:{n}" for status, n in sorted(statuses.items())))
@@ -351,16 +351,28 @@ def run_round(seed, count, is_verbose, totals):
     )
 
 
+def check_reach(rounds):
+    """Checks the fuzzer itself. Its requests are random, so an operation may be unlucky in a round, but not in all."""
+    check(rounds, "no round has run")
+    lines = [
+        f"{operation} never succeeded for the {caller}: {statuses}"
+        for (operation, caller), statuses in rounds[0].unreached.items()
+        if all((operation, caller) in one.unreached for one in rounds)
+    ]
+    check(not lines, "\n".join(lines))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--requests", type=int, default=1500, help="at least this many")
     parser.add_argument("--seed", type=int, default=1, help="of the first round")
     parser.add_argument("--verbose", action="store_true", help="count the statuses of each operation")
-    args, runner, totals = parser.parse_args(), Runner(), []
+    args, runner, rounds = parser.parse_args(), Runner(), []
     for seed, done in enumerate(range(0, args.requests, ROUND_REQUESTS), args.seed):
         count = min(args.requests - done, ROUND_REQUESTS)
-        runner.run(f"api, seed {seed}", run_round, seed, count, args.verbose, totals)
-    print(f"{sum(totals)} requests")
+        runner.run(f"api, seed {seed}", run_round, seed, count, args.verbose, rounds)
+    runner.run("each operation has succeeded", check_reach, rounds)
+    print(f"{sum(one.sent for one in rounds)} requests")
     return runner.finish()
 
 
