@@ -50,8 +50,8 @@ def run(context):
     wait_until(lambda: code_of(third) is not None, 10, "node 3 replies")
     expect(code_of(third) == (503, "node_removed"), "the removed node serves again after another start")
     third.kill()
-    nobody = {"name": "3", "address": "127.0.0.1:1"}
-    refuse(cluster.node(1), "POST", "/v1/admin/nodes", nobody, [409], ["no node answers"])
+    unanswered = {"name": "3", "address": "127.0.0.1:1"}
+    refuse(cluster.node(1), "POST", "/v1/admin/nodes", unanswered, [409], ["no node answers"])
     add(context, cluster, make_joiner(context, cluster, 4))
     wait_done(cluster.nodes)
     load.nodes = list(cluster.nodes)
