@@ -14,6 +14,15 @@ enum { PAYLOADS = 3, PAYLOAD_BYTES = 64, PART_BYTES = 1 << 20 };
 
 static uint8_t payloads[PAYLOADS][PAYLOAD_BYTES];
 
+/* No byte is zero. Otherwise the zeros around a piece of a payload could make it longer. */
+static void fill_payloads(void)
+{
+    random_fill(payloads, sizeof(payloads));
+    for (size_t i = 0; i < PAYLOADS; i++)
+        for (size_t at = 0; at < PAYLOAD_BYTES; at++)
+            payloads[i][at] |= 1;
+}
+
 /* Writes zeros to a file, with the bytes of a payload at this offset. */
 static void write_file(const char *folder, const char *name, size_t offset, struct bytes bytes)
 {
@@ -43,7 +52,7 @@ START_TEST(eight_bytes_are_found_anywhere)
     static const size_t offsets[] = {
         0, 1, PART_BYTES - 9, PART_BYTES - 8, PART_BYTES - 7, PART_BYTES - 1, PART_BYTES, 2 * PART_BYTES - 11};
     char *folder = unit_temp_dir(), place[4096], expected[4096];
-    random_fill(payloads, sizeof(payloads));
+    fill_payloads();
     write_file(folder, "zeros", 0, BYTES_NONE);
     ck_assert_uint_eq(search(folder, place), 0);
     for (size_t i = 0; i < ARRAY_LEN(offsets); i++) {
@@ -61,7 +70,7 @@ END_TEST
 START_TEST(all_folders_are_searched)
 {
     char *folder = unit_temp_dir(), *other = unit_temp_dir(), path[4096], place[4096];
-    random_fill(payloads, sizeof(payloads));
+    fill_payloads();
     snprintf(path, sizeof(path), "%s/a/b", folder);
     ck_assert_int_eq(file_make_dirs(path, 0700, NULL), OK);
     write_file(folder, "a/b/file", 5, bytes_of(payloads[0], PAYLOAD_BYTES));
