@@ -4,6 +4,7 @@ import os
 import random
 import shutil
 import tempfile
+import time
 
 from . import checkers, counters
 from .checks import PATIENCE, Failure
@@ -18,6 +19,7 @@ from .workload import Load
 
 __all__ = ["PATIENCE", "Context", "expect", "name_of", "seconds_until", "wait_until"]
 FINDINGS_SHOWN = 12
+EXTRA_ROUNDS = 10
 
 
 def name_of(test):
@@ -76,6 +78,21 @@ class Context:
 
     def client(self, cluster, name="probe", timeout=8):
         return Client(self.history, name, cluster.slot_count, timeout)
+
+    def repeat(self, has_happened, what, seconds=None):
+        """Yields 0, 1, 2, ... for the rounds of a test that needs an event which a round may miss by chance.
+        The rounds last for `seconds` (default: the duration of the test), and then until has_happened().
+        Fails with `what` if EXTRA_ROUNDS further rounds do not bring the event."""
+        end = time.monotonic() + (self.seconds if seconds is None else seconds)
+        number = 0
+        while time.monotonic() < end:
+            yield number
+            number += 1
+        last = number + EXTRA_ROUNDS
+        while not has_happened():
+            expect(number < last, f"not in {number} rounds: {what}")
+            yield number
+            number += 1
 
     def note(self, text):
         """Adds a result to the line that the test prints."""

@@ -9,12 +9,14 @@ from .members import ask, placement
 
 
 class Moves(threading.Thread):
-    """Starts at once. After stop() no node is drained. Needs more nodes than replicas of a slot."""
+    """Starts at once. After stop() no node is drained. Needs more nodes than replicas of a slot.
+    It drains the nodes `among`, and sends its requests to the nodes `through`. Both default to all nodes."""
 
-    def __init__(self, cluster, seed, among=None):
+    def __init__(self, cluster, seed, among=None, through=None):
         super().__init__(name="moves", daemon=True)
         self.cluster, self.random = cluster, random.Random(f"moves/{seed}")
         self.among = list(among or cluster.nodes)
+        self.through = through or cluster.nodes
         self.stopping = threading.Event()
         self.drained, self.moved, self.problem = None, 0, None
         self.start()
@@ -36,7 +38,7 @@ class Moves(threading.Thread):
     def request(self, node_id, verb):
         """Returns whether the request succeeded. A refusal is no fault: another change may be in progress,
         or too few nodes are up."""
-        for node in self.random.sample(self.cluster.nodes, len(self.cluster.nodes)):
+        for node in self.random.sample(self.through, len(self.through)):
             if not node.is_running() or node.is_paused:
                 continue
             try:
@@ -59,7 +61,7 @@ class Moves(threading.Thread):
     def wait_moved(self, seconds):
         """Waits until the replicas have moved, or for `seconds`, or until stop()."""
         for _ in range(int(seconds / 0.3)):
-            documents = [placement(node) for node in self.cluster.nodes if node.is_running() and not node.is_paused]
+            documents = [placement(node) for node in self.through if node.is_running() and not node.is_paused]
             if any(document and document["done"] for document in documents) or self.stopping.wait(0.3):
                 return
 

@@ -3,7 +3,6 @@
 rows that could not be read."""
 import http.client
 import json
-import time
 from urllib.parse import urlencode
 
 from tests.lib import faults
@@ -61,8 +60,8 @@ def run(context):
         expect(client.batch(node, (2, f"eio-{i % FULL}"), 200, True)["status"] in (200, 201), "a batch fails")
     for i in range(SMALL):
         expect(client.append(node, (2, f"small-{i}"))["status"] == 201, "a send fails")
-    end, stops, rounds, codes, met = time.monotonic() + context.seconds, 0, 0, [], 0
-    while time.monotonic() < end:
+    stops, rounds, codes, met = 0, 0, [], 0
+    for _ in context.repeat(lambda: stops > 0, "the node stops after a failed read"):
         node.stop()  # writes memtables to files and empties the cache
         node.start().wait_ready()
         strace = faults.Strace(node, f"pread64:error=EIO:when={context.random.randint(1, 6)}")
@@ -80,6 +79,5 @@ def run(context):
             expect(node.process.returncode == 70, f"exited with {node.process.returncode}")
             node.start().wait_ready()
     context.forgive_read_errors()
-    expect(stops > 0, f"{met} rounds with EIO, but the node never stopped")
     context.note(f"{rounds} rounds, {met} with EIO, {len(codes)} errors {sorted(set(codes))}, {stops} stops")
     context.finish(cluster)

@@ -5,7 +5,7 @@ import os
 import socket
 import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import wait_until
 
 TITLE = "flipped bits between nodes, and invalid data on the peer port"
 CI_SECONDS = 0
@@ -41,16 +41,14 @@ def run(context):
     time.sleep(1)
     before = garbage(cluster)
     talk_garbage(context, cluster)
-    end = time.monotonic() + context.seconds
     links = list(cluster.proxy.ports)
-    while time.monotonic() < end:
+    for _ in context.repeat(lambda: garbage(cluster) > before, "a link is dropped for damage"):
         for link in context.random.sample(links, 3):
             cluster.proxy.fault(*link, flip=context.random.choice([3000, 20000, 100000]))
         time.sleep(2)
         cluster.proxy.heal()
         time.sleep(0.5)
     dropped = garbage(cluster) - before
-    expect(dropped > 0, "no link was ever dropped for damage")
     for node in cluster.nodes:
         wait_until(
             lambda n=node: client.append(n, (2, "after"))["status"] == 201,

@@ -72,11 +72,10 @@ def run(context):
     net = Network(context, cluster)
     cluster.start()
     behind = Behind(context, cluster).fill()
-    end, left, slowest, rounds = time.monotonic() + context.seconds, 0, 0.0, 0
-    while rounds == 0 or time.monotonic() < end:
+    left, slowest, rounds = 0, 0.0, 0
+    for _ in context.repeat(lambda: left > rounds, "more than one connection per round is half-open"):
         more, spent = one_round(context, cluster, net, behind, full=rounds % 2 == 0)
         left, slowest, rounds = left + more, max(slowest, spent), rounds + 1
         cluster.settle()
-    expect(left > rounds, f"only {left} connections were half-open")
     context.note(f"{rounds} rounds, {left} half-open connections, up to date after at most {slowest:.1f} s")
     context.finish(cluster)

@@ -38,7 +38,6 @@ def one_round(context, cluster, behind, full, moving=False):
     """moving: replicas are moved between the nodes meanwhile."""
     behind.leave().miss(full)
     third, found = behind.third, []
-    before = 0
     third.start()
     wait_until(lambda: is_up(third), 20, "node 3 listens")
 
@@ -53,7 +52,8 @@ def one_round(context, cluster, behind, full, moving=False):
     cut_the_front(behind, slot)
     load = context.load(cluster, {"W2": 2, "W7": 1}, rate=80, nodes=behind.staying)
     bystanders = [n for n in behind.staying if n not in (sender, other)]
-    moves = Moves(cluster, context.seed, bystanders) if moving else None
+    # A request to node 3 would wait for the held link, and the link would be lost before the leader changes.
+    moves = Moves(cluster, context.seed, bystanders, through=behind.staying) if moving else None
     time.sleep(HELD_SECONDS / 2)  # until some chunks are in transit
     if moves is not None:
         moves.stop()
@@ -105,13 +105,11 @@ def run(context):
     cluster = context.cluster(3, slot_count=1, proxied=True, settings={"cluster": RATE}).start()
     behind = Behind(context, cluster).fill()
     held = into_the_next(context, cluster, behind)
-    end, refused, named = time.monotonic() + context.seconds, [], False
-    while not refused or time.monotonic() < end:
+    refused, named = [], False
+    for _ in context.repeat(lambda: named and any(refused), "a late chunk is refused because of its session"):
         refused.append(one_round(context, cluster, behind, True))
         named |= 'why="it belongs to another session"' in behind.third.log_text(starts=1)
     expect(behind.is_caught_up(), "node 3 is not up to date at the end")
-    expect(sum(refused) > 0, "no late chunk came")
-    expect(named, "no late chunk was refused because of its session")
     context.note(
         f"{len(refused)} transfers held for {HELD_SECONDS} s, frames refused {refused}; {held:.1f} s "
         "into the next session"

@@ -97,13 +97,11 @@ def run(context):
     context.load(cluster, {"W1": 2, "W2": 3}, rate=120)
     shapes = [bridge, ring, star, halves, holes]
     context.random.shuffle(shapes)
-    end, slowest, calmest, done = time.monotonic() + context.seconds, 0.0, 0, 0
-    for shape in itertools.cycle(shapes):
+    slowest, calmest, done = 0.0, 0, 0
+    for number in context.repeat(lambda: done >= len(shapes), "each shape of network is tried"):
+        shape = shapes[number % len(shapes)]
         spent, rise = one_net(cluster, client, shape, context.random.sample(NODES, 5))
         slowest, calmest, done = max(slowest, spent), max(calmest, rise), done + 1
-        if time.monotonic() > end:
-            break
-    expect(done >= len(shapes) or context.seconds < SECONDS, f"only {done} networks")
     context.note(
         f"{done} networks, sends accepted again after at most {slowest:.1f} s, terms increased by at most {calmest}"
     )

@@ -5,7 +5,7 @@ and late chunks. Slots of the absent node are moved to others and later back."""
 import time
 
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import wait_until
 from tests.lib.members import insist, make_joiner, wait_done
 from tests.lib.moves import Moves
 
@@ -63,13 +63,12 @@ def one_return(context, cluster, behind, logs):
 
 def returns(context):
     cluster = made(context)
-    behind, rounds, end = Behind(context, cluster).fill(), 0, time.monotonic() + context.seconds / 3
-    moved, slowest = 0, 0.0
-    while rounds < 3 or time.monotonic() < end:
+    behind = Behind(context, cluster).fill()
+    rounds, moved, slowest = 0, 0, 0.0
+    for _ in context.repeat(lambda: rounds >= 3 and moved > 0, "a replica moves", context.seconds / 3):
         logs = ("kept", "log gone", "delete log gone")[rounds % 3]
         one_moved, spent = one_return(context, cluster, behind, logs)
         moved, slowest, rounds = moved + one_moved, max(slowest, spent), rounds + 1
-    expect(moved > 0, "no replica was moved")
     context.note(f"{rounds} returns, {moved} nodes drained, up to date at most {slowest:.1f} s after the last move")
     judge(context, cluster)
 
@@ -119,8 +118,9 @@ def same_shapes(context):
 def chunks_come_late(context):
     cluster = made(context, 2, late_chunks.SLOW)
     behind = Behind(context, cluster).fill()
-    refused = [late_chunks.one_round(context, cluster, behind, full, moving=True) for full in (True, True)]
-    expect(sum(refused) > 0, "no late chunk came")
+    refused = []
+    for _ in context.repeat(lambda: len(refused) >= 2 and any(refused), "a late chunk is refused", seconds=0):
+        refused.append(late_chunks.one_round(context, cluster, behind, full=True, moving=True))
     context.note(f"late frames refused {refused}")
     judge(context, cluster)
 
