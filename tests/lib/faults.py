@@ -47,9 +47,9 @@ def put_back(copy, data_dir):
 # ---- system calls --------------------------------------------------------------------------------
 class Strace:
     """Attaches strace to a running node. inject: value of strace's -e inject=; only_path: one path or
-    several."""
+    several; only_threads: names of threads that already run."""
 
-    def __init__(self, node, inject, only_path=None):
+    def __init__(self, node, inject, only_path=None, only_threads=None):
         if shutil.which("strace") is None:
             raise Skip("no strace")
         self.report = os.path.join(node.directory, "strace")
@@ -57,10 +57,11 @@ class Strace:
             os.unlink(self.report)
         only_paths = [only_path] if isinstance(only_path, str) else only_path or []
         paths = [word for path in only_paths for word in ("-P", path)]
+        self.node, self.only_threads = node, only_threads
+        targets = ["-p", ",".join(self.thread_ids())] if only_threads else ["-f", "-p", str(node.process.pid)]
         self.process = subprocess.Popen(
             [
                 "strace",
-                "-f",
                 "-qq",
                 "-o",
                 self.report,
@@ -69,43 +70,53 @@ class Strace:
                 "trace=" + inject.split(":")[0],
                 "-e",
                 "inject=" + inject,
-                "-p",
-                str(node.process.pid),
+                *targets,
             ],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             text=True,
         )
-        self.node = node
         self.wait_attached()
 
+    def thread_ids(self):
+        """The ids of the threads that are to be traced, as strings."""
+        ids = [os.path.basename(path) for path in glob.glob(f"/proc/{self.node.process.pid}/task/*")]
+        if self.only_threads is None:
+            return ids
+        return [thread for thread in ids if self.thread_status(thread).get("Name") in self.only_threads]
+
+    def thread_status(self, thread):
+        """The fields of /proc/PID/task/TID/status, or none if the thread has exited."""
+        path = f"/proc/{self.node.process.pid}/task/{thread}/status"
+        try:
+            with open(path, encoding="ascii", errors="replace") as file:
+                return {name: value.strip() for name, _, value in (line.partition(":") for line in file)}
+        except OSError:
+            return {}
+
     def wait_attached(self):
-        """Waits until all threads are traced. Skips the test if strace cannot attach."""
+        """Waits until the threads are traced. Skips the test if strace cannot attach."""
 
         def is_attached():
             if self.process.poll() is None:
-                return all(map(self.has_tracer, glob.glob(f"/proc/{self.node.process.pid}/task/*/status")))
+                return all(self.thread_status(thread).get("TracerPid") != "0" for thread in self.thread_ids())
             if self.injected() == 0:
                 raise Skip("strace cannot attach: " + self.process.stderr.read().strip()[:200])
             return True  # the node has already exited
 
         wait_until(is_attached, 60, "strace has attached", pause=0.02)
 
-    @staticmethod
-    def has_tracer(path):
-        try:
-            with open(path, encoding="ascii", errors="replace") as file:
-                return "TracerPid:\t0\n" not in file.read()
-        except OSError:
-            return True  # the thread has exited
+    def output(self):
+        """What strace has printed so far. It prints the name of a call when the call begins."""
+        if not os.path.exists(self.report):
+            return ""
+        with open(self.report, encoding="ascii", errors="replace") as file:
+            return file.read()
 
     def injected(self):
         """Number of calls that were failed or delayed so far."""
-        if not os.path.exists(self.report):
-            return 0
-        with open(self.report, encoding="ascii", errors="replace") as file:
-            return file.read().count("INJECTED")
+        return self.output().count("INJECTED")
 
     def close(self):
         """Detaches. The node continues normally."""

@@ -7,6 +7,8 @@ from tests.lib.members import ask
 TITLE = "a thread that hangs does not prevent the stop of a node"
 CI_SECONDS = 0
 SECONDS = 16
+# Only their reads hang. A read of the loop that hangs ends the node in another way: see hung_read.
+COMPACTION_THREADS = ("lethe-compact", "rocksdb:low")
 
 
 def run(context):
@@ -14,10 +16,10 @@ def run(context):
     node.start(extra=("--node-stop-timeout", "1s")).wait_ready()
     ask(node, "POST", "/v1/channels/2/a/messages", {"payload": "x"}, 201)
     cluster.wait_saved(node)
-    strace = faults.Strace(node, "pread64:delay_enter=100000000")
+    strace = faults.Strace(node, "pread64:delay_enter=100000000", only_threads=COMPACTION_THREADS)
     context.undo.append(strace.close)
-    job = ask(node, "POST", "/v1/admin/compactions", {}, 202)[1]["id"]
-    wait_until(lambda: ask(node, "GET", "/v1/jobs/" + job)[1]["state"] == "running", 60, "the compaction runs")
+    ask(node, "POST", "/v1/admin/compactions", {}, 202)
+    wait_until(lambda: "pread64(" in strace.output(), 60, "a read of the compaction hangs")
     node.terminate()
     wait_until(lambda: "the stop takes too long" in node.log_text(), 120, "the node gives up")
     strace.close()
