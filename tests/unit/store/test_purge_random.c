@@ -106,6 +106,14 @@ static void make_levels_tiny(struct fixture *f)
     set_option(f, "level0_file_num_compaction_trigger", "2");
 }
 
+static bool has_tables_in_all_levels(struct fixture *f)
+{
+    for (int level = 0; level < LEVELS; level++)
+        if (count_tables(f, level) == 0)
+            return false;
+    return true;
+}
+
 static bool is_purged(struct fixture *f, struct store_purge *purge)
 {
     const char *kept;
@@ -120,7 +128,6 @@ START_TEST(no_level_keeps_a_purged_secret)
     struct secret secrets[SECRETS];
     struct planted removed;
     struct rng rng = rng_of((uint64_t)_i + 1);
-    bool was_used[LEVELS] = {false};
     fixture_open(&f, ON_ROCKS);
     make_levels_tiny(&f);
     for (int i = 0; i < SECRETS; i++) { /* so they are of all ages */
@@ -132,6 +139,7 @@ START_TEST(no_level_keeps_a_purged_secret)
     struct traffic traffic = {.own = {.store = f.store, .batch = store_batch_new(f.store)},
                               .rng = rng_of(rng_next(&rng))};
     assert_ok(thread_start(&traffic.thread, "traffic", run_traffic, &traffic));
+    unit_wait_for(has_tables_in_all_levels(&f)); /* the traffic fills them */
     for (int round = 0; round < PURGES; round++) {
         struct store_purge purge = {0};
         memset(&removed, 0, sizeof(removed));
@@ -143,8 +151,6 @@ START_TEST(no_level_keeps_a_purged_secret)
             if (rng_next(&rng) % 2 == 0)
                 assert_ok(store_flush(f.store, &f.why));
         }
-        for (int level = 0; level < LEVELS; level++)
-            was_used[level] |= count_tables(&f, level) > 0;
         unit_wait_for(is_purged(&f, &purge));
         ck_assert_msg(count_some_left(&f, &removed, MESSAGES / SECRETS_PER_PURGE) == 0, "in round %d", round);
         store_purge_done(&purge);
@@ -152,8 +158,6 @@ START_TEST(no_level_keeps_a_purged_secret)
     atomic_store(&traffic.must_end, true);
     thread_join(&traffic.thread);
     store_batch_free(traffic.own.batch);
-    for (int level = 0; level < LEVELS; level++)
-        ck_assert_msg(was_used[level], "level %d was never used", level);
     fixture_done(&f);
 }
 END_TEST
