@@ -34,21 +34,28 @@ def talk_garbage(context, cluster):
     context.undo.append(lambda: [stranger.close() for stranger in held])
 
 
+def flip_bits(context, cluster):
+    """Damages three links for two seconds."""
+    for link in context.random.sample(list(cluster.proxy.ports), 3):
+        cluster.proxy.fault(*link, flip=context.random.choice([3000, 20000, 100000]))
+    time.sleep(2)
+    cluster.proxy.heal()
+    time.sleep(0.5)
+
+
 def run(context):
     cluster = context.cluster(3, proxied=True).start()
     client = context.client(cluster)
     context.load(cluster, {"W1": 2, "W2": 3}, rate=250)
     time.sleep(1)
     before = garbage(cluster)
-    talk_garbage(context, cluster)
-    links = list(cluster.proxy.ports)
     for _ in context.repeat(lambda: garbage(cluster) > before, "a link is dropped for damage"):
-        for link in context.random.sample(links, 3):
-            cluster.proxy.fault(*link, flip=context.random.choice([3000, 20000, 100000]))
-        time.sleep(2)
-        cluster.proxy.heal()
-        time.sleep(0.5)
+        flip_bits(context, cluster)
     dropped = garbage(cluster) - before
+    # One counter covers both kinds of invalid data, so the strangers come second.
+    talk_garbage(context, cluster)
+    wait_until(lambda: garbage(cluster) > before + dropped, 15, "the data of a stranger is counted")
+    flip_bits(context, cluster)  # the links must reconnect while the strangers hold their connections
     for node in cluster.nodes:
         wait_until(
             lambda n=node: client.append(n, (2, "after"))["status"] == 201,
