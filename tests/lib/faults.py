@@ -10,7 +10,7 @@ import struct
 import subprocess
 import time
 
-from .checks import Skip, retry, wait_until
+from .checks import Failure, Skip, retry, wait_until
 from .programs import LIBC, run
 
 
@@ -58,6 +58,8 @@ class Strace:
         only_paths = [only_path] if isinstance(only_path, str) else only_path or []
         paths = [word for path in only_paths for word in ("-P", path)]
         self.node, self.only_threads = node, only_threads
+        if only_threads and not self.thread_ids():
+            raise Failure(f"node {node.id} has no thread named {' or '.join(only_threads)}")
         targets = ["-p", ",".join(self.thread_ids())] if only_threads else ["-f", "-p", str(node.process.pid)]
         self.process = subprocess.Popen(
             [

@@ -7,7 +7,7 @@ from tests.lib.members import ask
 TITLE = "a thread that hangs does not prevent the stop of a node"
 CI_SECONDS = 0
 SECONDS = 16
-# Only their reads hang. A read of the loop that hangs ends the node in another way: see hung_read.
+# The threads that run a compaction. Only their reads hang: hung_read covers a read of the loop.
 COMPACTION_THREADS = ("lethe-compact", "rocksdb:low")
 
 
