@@ -14,7 +14,8 @@ platform-check: ## run the demo, the README and the tests that depend on librari
 
 arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests and the demo with qemu-user
 	$(Q)scripts/platform-check $(SUITE) 'scripts/install-deps arm64; \
-	    export WERROR=1 CROSS_COMPILE=aarch64-linux-gnu- EMULATOR=qemu-aarch64 CK_TIMEOUT_MULTIPLIER=10 ROUNDS=0.05; \
+	    export WERROR=1 CROSS_COMPILE=aarch64-linux-gnu- EMULATOR="$$PWD/scripts/tools/qemu-one-cpu"; \
+	    export CK_TIMEOUT_MULTIPLIER=10 ROUNDS=0.05; \
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
 # What another version of RocksDB, libmicrohttpd, SQLite or the compilers can break.
