@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Health checks, version, metrics, and the state of the cluster."""
 import base64
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -174,9 +175,12 @@ def test_metrics_latency(_daemon):
         sync = {"channels": [{"channel_type": 1, "channel_id": "timed"}]}
         (change,) = daemon.ask("POST", "/v1/channels:sync", sync, expect=200).json["channels"]
         sync["channels"][0]["position"] = change["position"]
-        daemon.ask("POST", "/v1/channels:sync?wait=50ms", sync, expect=200)
-        client.get("/v1/deletes", expect=200)
-        client.delete("/v1/channels/1/timed/messages/1", expect=200)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            waiting = pool.submit(Client(daemon, record=False).post, "/v1/channels:sync?wait=30s", sync, expect=200)
+            wait_until(lambda: b"\nlethe_http_readers 1\n" in client.get("/metrics").body, 20, "the sync waits")
+            client.get("/v1/deletes", expect=200)
+            client.delete("/v1/channels/1/timed/messages/1", expect=200)  # ends the wait
+            waiting.result()
         text = client.get("/metrics", expect=200).body.decode()
     timed = dict(re.findall(r'^lethe_http_request_seconds_count\{operation="(\w+)"\} (\d+)$', text, re.M))
     equal(timed, {"send": "1", "read": "1", "delete": "1"})
