@@ -18,7 +18,7 @@ def refuse(node, method, path, body, statuses, words):
     """Checks that an admin request gets one of the statuses, and a detail with all of the words."""
 
     def final_reply():
-        """A request gets 503 while the previous change is being written."""
+        """A request gets 503 if writing the previous change takes longer than a second."""
         reply = ask(node, method, path, body)
         return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
 

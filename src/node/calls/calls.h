@@ -40,6 +40,9 @@ void route_again(struct group *group, struct node_call *call);
 /* Routes a call that only the slot's leader can carry out. Returns false if this node leads: the caller continues.
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
+/* Restarts a call at the next tick, because this leader cannot carry it out yet. The call must have had no effect. Ends
+ * it with err and text if it has waited for NODE_LEADERLESS_MS, or has come from another node. */
+void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text);
 void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
 /* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its log position

@@ -137,7 +137,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
     bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
     bool starts_or_stops = err == ERR_STARTING || err == ERR_DRAINING;
-    if (is_leaders && (does_not_lead || starts_or_stops)) {
+    bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
+    if (is_leaders && may_succeed_soon) {
         forward_forget(node, call);
         list_remove(&call->priv.link);
         if (leaderless_refused(node_group(node, call->slot), call))

@@ -38,6 +38,12 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     return err == OK ? propose(group, command_encode(command), ret_pos) : err;
 }
 
+void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text)
+{
+    if (!leaderless_refused(group, call))
+        waiter_finish(group->node, call, err, text);
+}
+
 /* Returns whether this leader has applied no entry beyond the log that it had at its start. Until then it may not know
  * the blocks and deletes that it knew before, and would not withhold their payloads. */
 static bool is_starting(const struct group *group)
@@ -73,8 +79,7 @@ static void route_propose(struct group *group, struct node_call *call)
         return;
     }
     if (is_starting(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
-        if (!leaderless_refused(group, call))
-            waiter_finish(node, call, ERR_BUSY, "the leader has just started, and is still applying its log");
+        route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
     if (!checked_allows(group, call))
@@ -87,8 +92,7 @@ static void route_propose(struct group *group, struct node_call *call)
         return;
     }
     if (!space_has_share(node)) {
-        if (!leaderless_refused(group, call))
-            waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
+        route_postpone(group, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
     }
     struct blob *payload = checked_entry(group, call);
@@ -115,9 +119,9 @@ void route_command(struct group *group, struct node_call *call)
     if (group->role == RAFT_LEADER) {
         if (time_is_known(node))
             route_propose(group, call);
-        else if (!leaderless_refused(group, call))
-            waiter_finish(node, call, ERR_NO_LEADER,
-                          "the leader does not know the time: see its alarm clock_unconfirmed");
+        else
+            route_postpone(group, call, ERR_NO_LEADER,
+                           "the leader does not know the time: see its alarm clock_unconfirmed");
         return;
     }
     node_id to = group_route(group);

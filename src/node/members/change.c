@@ -664,16 +664,18 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 
 /* ---- proposing it ---------------------------------------------------------------------------- */
 
-/* Whether this leader's table may be out of date. */
+/* Whether this leader's log may have a table that is not applied yet. Only leaders propose tables, so such a table is
+ * from an earlier term, or is the last one that this node has proposed. Other entries do not matter: in a busy slot,
+ * some are always waiting to be applied. */
 static bool is_behind(const struct node *node)
 {
     const struct group *group = &node->groups[0];
     struct raft_status status;
     raft_status(group->raft, &status);
-    bool has_applied_all = status.read_ready && group->applied >= status.commit;
+    bool has_applied_earlier_terms = raft_term_at(group->raft, group->applied) == status.term;
     const struct raft_pos *proposed = &node->membership->proposed;
     bool has_open_proposal = proposed->term == status.term && proposed->index > group->applied;
-    return !has_applied_all || has_open_proposal;
+    return !has_applied_earlier_terms || has_open_proposal;
 }
 
 bool change_must_wait(const struct node *node)
@@ -772,7 +774,7 @@ void member_change(struct group *group, struct node_call *call)
     }
     table_refresh(node);
     if (is_behind(node)) {
-        waiter_finish(node, call, ERR_CONFIG_PENDING, "another change is being written: retry in a moment");
+        route_postpone(group, call, ERR_CONFIG_PENDING, "the leader is still applying its log: retry in a moment");
         return;
     }
     struct members next = {0};
