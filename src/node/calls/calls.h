@@ -32,6 +32,9 @@ void calls_get_open(const struct node *node, struct node_metrics *ret); /* sets 
 /* Sets ret->submit_queue_depth. Thread: any */
 void calls_get_queue(const struct node *node, struct node_metrics *ret);
 
+/* The text of ERR_UNREADY for a call to a halted replica. */
+#define SLOT_HALTED "a damaged row stops this slot, and no other node has it: stop the node, and use 'lethed restore'"
+
 /* ---- route.c --------------------------------------------------------------------------------- */
 /* Opens the call and runs its handler. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
@@ -41,7 +44,7 @@ void route_again(struct group *group, struct node_call *call);
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
 /* Restarts a call at the next tick, because this leader cannot carry it out yet. The call must have had no effect. Ends
- * it with err and text if it has waited for NODE_LEADERLESS_MS, or has come from another node. */
+ * it with err and text if it may not wait, or no longer (leaderless.c). */
 void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text);
 void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
@@ -50,7 +53,7 @@ void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_T
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
  *         and those of command_check and raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
-/* Restarts the calls that wait for a leader, for the cluster time, or for the next measurement of the free space. */
+/* Restarts the calls that wait for a leader, and those of route_postpone. */
 void route_retry_all(struct node *node);
 /* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
 node_id route_successor(const struct group *group);

@@ -4,7 +4,7 @@
  * Leadership moves often: when a node stops, when leaders are balanced, or when an operator requests it. Instead of
  * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline.
  * Only a call that was certainly not proposed waits, so it can still be refused safely. A forwarded call waits on
- * the node that it came from.
+ * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone).
  *
  * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
 #include "node/calls/state.h"

@@ -114,7 +114,6 @@ void query_leader_changed(struct group *group, struct node_call *call);
 #define READ_DAMAGED "a requested message is damaged on this node: send the request to another one"
 #define READ_UNREADY "this replica is being brought up to date: send the request to another node"
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
-#define SLOT_HALTED "a damaged row stops this slot, and no other node has it: stop the node, and use 'lethed restore'"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */
 bool query_is_of_slot(const struct node *node, const struct msg_query *query, uint32_t slot);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Changes the member table. The leader of slot 0 validates a request, builds the next table from the current one,
- * and proposes it. The command takes effect only if the current table is unchanged when it is applied, so of two
- * simultaneous changes the second is refused.
+ * and proposes it. A request waits until the previous table is applied. The command takes effect only if the current
+ * table is still unchanged when it is applied.
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it
@@ -680,7 +680,8 @@ static bool is_behind(const struct node *node)
 
 bool change_must_wait(const struct node *node)
 {
-    return node->groups[0].role != RAFT_LEADER || is_behind(node);
+    const struct group *group = &node->groups[0];
+    return group->role != RAFT_LEADER || replica_is_halted(group) || is_behind(node);
 }
 
 /* Asserts what no change may do to a member. It holds for every `old` that a valid table can have. */
@@ -770,6 +771,10 @@ void member_change(struct group *group, struct node_call *call)
         return;
     if (!placement_read_change(blob_bytes(call->command), &change)) {
         waiter_finish(node, call, ERR_BAD_PARAMETER, NULL);
+        return;
+    }
+    if (replica_is_halted(group)) {
+        waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
     table_refresh(node);

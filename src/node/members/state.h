@@ -218,7 +218,8 @@ void change_second(struct node *node);
 /* Updates the row with the member's incarnation, feature level, HTTP address and zone, as far as this node knows
  * them. Returns whether the row changed. */
 bool change_update_row(const struct node *node, struct members_row *row);
-/* Whether this node cannot propose a table now: it does not lead slot 0, or an earlier change is not applied yet. */
+/* Whether this node cannot propose a table now: it does not lead slot 0, its replica is halted, or an earlier change is
+ * not applied yet. */
 bool change_must_wait(const struct node *node);
 /* Returns `wanted` if no member has ever had that id, else the lowest unused id. wanted may be 0. */
 node_id change_choose_id(const struct members *table, node_id wanted);

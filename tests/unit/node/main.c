@@ -11,6 +11,7 @@ Suite *suite_handover(void);
 Suite *suite_retention(void);
 Suite *suite_place(void);
 Suite *suite_member(void);
+Suite *suite_member_requests(void);
 Suite *suite_time(void);
 Suite *suite_last_backup(void);
 Suite *suite_space(void);
@@ -21,5 +22,5 @@ Suite *suite_real(void);
 Suite *suite_delete_job(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
-          suite_retention, suite_place, suite_member, suite_time, suite_last_backup, suite_space, suite_query,
-          suite_tune, suite_attest, suite_real, suite_delete_job)
+          suite_retention, suite_place, suite_member, suite_member_requests, suite_time, suite_last_backup, suite_space,
+          suite_query, suite_tune, suite_attest, suite_real, suite_delete_job)

@@ -572,6 +572,14 @@ START_TEST(a_halted_slot_answers_no_reads)
     arena_init(&arena);
     ck_assert_int_eq(test_page(machine->node, &query, &arena, &page), ERR_UNREADY);
     arena_done(&arena);
+
+    /* Slot 0 has the member table, so that cannot change either. */
+    struct test_call call;
+    const struct node_member_change plan = {.what = NODE_MEMBER_PLAN, .id = 1, .replica_count = 2};
+    ck_assert_int_eq(test_call_member(world, 1, &call, &plan, 5000), OK);
+    test_wait(world, &call, 6000);
+    ck_assert_int_eq(call.call.err, ERR_UNREADY);
+    test_call_done(&call);
     world_free(world);
 }
 END_TEST

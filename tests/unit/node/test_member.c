@@ -1145,62 +1145,6 @@ START_TEST(two_changes_in_a_row_both_finish)
 }
 END_TEST
 
-/* _i: the node that is asked, so one round asks the leader of slot 0 and two ask a follower */
-START_TEST(a_change_waits_while_another_is_being_written)
-{
-    struct world *world = member_world(5, 3, 48);
-    struct machine *leader = &world->machines[world_leader(world, 0)];
-    const struct node_member_change first = adding(4, 0), second = adding(5, 0);
-    struct test_call first_call, second_call;
-    leader->is_disk_stalled = true;
-    ck_assert_int_eq(test_call_member(world, leader->id, &first_call, &first, 5000), OK);
-    world_run(world, 10);
-    ck_assert_int_eq(test_call_member(world, (node_id)_i, &second_call, &second, 5000), OK);
-    world_run(world, 200);
-    ck_assert(!first_call.is_done);
-    ck_assert_msg(!second_call.is_done, "%s", second_call.call.why.text);
-
-    leader->is_disk_stalled = false;
-    test_wait(world, &second_call, 1000);
-    ck_assert_int_eq(first_call.call.err, OK);
-    ck_assert_int_eq(second_call.call.err, OK);
-    struct node_placement *placement = ask(world, 1);
-    ck_assert_uint_eq(placement->nodes_count, 5);
-    free(placement);
-    test_call_done(&first_call);
-    test_call_done(&second_call);
-    world_free(world);
-}
-END_TEST
-
-/* In a busy slot, some committed entry is nearly always still to be applied. */
-START_TEST(a_change_does_not_wait_for_messages)
-{
-    struct world *world = member_world(4, 3, 49);
-    struct machine *leader = &world->machines[world_leader(world, 0)];
-    struct test_call send, plan;
-    leader->is_disk_stalled = true;
-    ck_assert_int_eq(test_call_command(world, leader->id, &send, 0, test_append("busy", "text", NULL), 5000), OK);
-    world_run(world, 50);
-    struct raft_status status;
-    ck_assert(node_group_status(leader->node, 0, &status));
-    ck_assert_uint_gt(status.commit, leader->node->groups[0].applied);
-
-    struct node_member_change dry_run = adding(4, 0);
-    dry_run.dry_run = true;
-    ck_assert_int_eq(test_call_member(world, leader->id, &plan, &dry_run, 5000), OK);
-    world_run(world, 10);
-    ck_assert(plan.is_done);
-    ck_assert_int_eq(plan.call.err, OK);
-    test_call_done(&plan);
-
-    leader->is_disk_stalled = false;
-    test_wait(world, &send, 1000);
-    test_call_done(&send);
-    world_free(world);
-}
-END_TEST
-
 START_TEST(adding_a_learner_finishes_when_it_has_all_slots)
 {
     struct world *world = member_world(4, 3, 53);
@@ -1519,8 +1463,6 @@ Suite *suite_member(void)
     tcase_add_loop_test(tcase, a_removal_that_a_crash_interrupts_is_repeated, 0, 2);
     tcase_add_test(tcase, a_configuration_that_was_never_committed_does_not_keep_a_replica);
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);
-    tcase_add_loop_test(tcase, a_change_waits_while_another_is_being_written, 1, 4);
-    tcase_add_test(tcase, a_change_does_not_wait_for_messages);
     tcase_add_test(tcase, adding_a_learner_finishes_when_it_has_all_slots);
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
