@@ -12,7 +12,6 @@ static void check_indexes(const struct raft *raft)
     assert(raft->commit >= raft->log.base.index);
     assert(raft->commit <= raft->verified || raft->role == RAFT_LEADER);
     assert(raft->verified <= raft->log.last);
-    assert(raft->durable_applied <= raft->applied);
     assert(raft->applied <= raft->handed);
     if (!raft->installing && !raft->suspect) {
         assert(raft->log.base.index <= raft->applied);

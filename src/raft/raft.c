@@ -80,7 +80,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     log_init(&raft->log, boot);
     bool bad_applied = boot->applied > boot->last;
     raft->applied = bad_applied ? raft->log.floor : boot->applied;
-    raft->durable_applied = raft->handed = raft->applied;
+    raft->handed = raft->applied;
     /* The entries up to log.floor (those compacted or applied) are committed, even if the stored commit index is
      * lower (R8). */
     raft->commit = boot->commit < boot->last ? boot->commit : boot->last;
@@ -181,7 +181,7 @@ void raft_persisted(struct raft *raft, uint64_t seq)
     state_check_amnesia(raft);
 }
 
-void raft_applied(struct raft *raft, raft_index index, bool durable)
+void raft_applied(struct raft *raft, raft_index index)
 {
     /* Ignore the report during an install, which replaces the applied state. */
     if (raft->installing || index > raft->handed)
@@ -191,13 +191,11 @@ void raft_applied(struct raft *raft, raft_index index, bool durable)
         log_raise_floor(&raft->log, index);
         state_applied(raft);
     }
-    if (durable && index > raft->durable_applied)
-        raft->durable_applied = index;
 }
 
 void raft_compacted(struct raft *raft, raft_index to)
 {
-    assert(to <= raft->durable_applied); /* only entries whose effects are on disk may leave the log (R12) */
+    assert(to <= raft->applied); /* only the driver knows whether their effects are on disk too (R12) */
     if (to <= raft->log.base.index)
         return;
     log_compact(&raft->log, to);

@@ -171,7 +171,7 @@ struct raft_status {
     raft_term term;
     uint8_t role;
     bool amnesia, installing, quarantined, may_lead, transferring, read_ready;
-    raft_index commit, applied, durable_applied, verified;
+    raft_index commit, applied, verified;
     raft_index durable; /* highest durable log index */
     struct raft_pos base, last;
     uint64_t seq, durable_seq; /* last ticket, last durable ticket */
@@ -248,10 +248,10 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
  * voters they never are, so make the peer a learner first. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
-/* Reports that the entries up to index are applied, and whether that is durable. Ignored during an install, which
- * replaces the state. */
-void raft_applied(struct raft *raft, raft_index index, bool durable);
-void raft_compacted(struct raft *raft, raft_index to); /* the log now begins after `to` */
+/* Reports that the entries up to index are applied. Ignored during an install, which replaces the state. */
+void raft_applied(struct raft *raft, raft_index index);
+/* Reports that the log now begins after `to`. The driver may remove only entries whose effects are on disk (R12). */
+void raft_compacted(struct raft *raft, raft_index to);
 /* With lazy_commit: whether the latest commit index was not sent to the followers yet. raft_send_commit sends it with the
  * next update. */
 bool raft_owes_commit(const struct raft *raft);

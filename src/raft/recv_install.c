@@ -135,8 +135,6 @@ static void finish(struct raft *raft)
     out->installed = true;
     out->install = raft->install;
     raft->applied = raft->handed = target.index;
-    if (raft->durable_applied > target.index) /* only with a damaged log */
-        raft->durable_applied = target.index;
     if (raft->commit < target.index)
         raft->commit = target.index;
     if (raft->commit > raft->log.last) /* only with a damaged log */

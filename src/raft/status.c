@@ -115,7 +115,6 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->may_lead = raft->may_lead == RAFT_LEAD_YES;
     ret->commit = raft->commit;
     ret->applied = raft->applied;
-    ret->durable_applied = raft->durable_applied;
     ret->verified = raft->verified;
     ret->durable = raft->log.durable;
     ret->base = raft->log.base;

@@ -437,8 +437,6 @@ bool model_persist(struct model *model, struct model_node *node, unsigned ticket
         node->durable_applied = node->durable.state.applied;
         model_note(model, "%llu persisted %llu", (unsigned long long)node->id, (unsigned long long)seq);
         raft_persisted(node->raft, seq);
-        if (node->durable.state.applied > 0)
-            raft_applied(node->raft, node->durable.state.applied, true);
         release_held(model, node);
         after_event(model, node);
         tickets--;
@@ -463,7 +461,7 @@ bool model_apply(struct model *model, struct model_node *node, unsigned entries)
         if (node->apply_from > node->apply_to)
             node->apply_from = node->apply_to = 0;
         model_note(model, "%llu applied %llu", (unsigned long long)node->id, (unsigned long long)index);
-        raft_applied(node->raft, index, false);
+        raft_applied(node->raft, index);
         after_event(model, node);
         entries--;
         any = true;

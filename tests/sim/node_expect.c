@@ -260,7 +260,6 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
                    {"read-jobs", count_read_jobs(machine)},
                    {"commit", status.commit},
                    {"applied", status.applied},
-                   {"durable-applied", status.durable_applied},
                    {"base", status.base.index},
                    {"log-end", status.last.index},
                    {"term", status.term}};

@@ -665,7 +665,6 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
              receiver->rows, node->now_ms - receiver->started_ms);
     if (target.index > group->durable_applied && target.index <= group->applied)
         group->durable_applied = target.index;
-    raft_applied(group->raft, target.index, true);
     group_dirty(group);
     group_touch(group);
 }

@@ -58,7 +58,6 @@ static void group_durable(struct group *group)
     assert(upkeep->flushing <= group->applied);
     if (upkeep->flushing > group->durable_applied) {
         group->durable_applied = upkeep->flushing;
-        raft_applied(group->raft, group->durable_applied, true);
         group_dirty(group);
         group_touch(group);
     }

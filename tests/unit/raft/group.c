@@ -142,7 +142,7 @@ static void take_update(struct group *group, node_id id)
     if (apply_from <= apply_to && !node->is_stalled) {
         assert(apply_from == node->applied + 1);
         node->applied = apply_to;
-        raft_applied(node->raft, apply_to, true);
+        raft_applied(node->raft, apply_to);
     }
     if (installs)
         raft_install_received(node->raft, session, true);

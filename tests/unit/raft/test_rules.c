@@ -319,7 +319,6 @@ START_TEST(a_damaged_log_may_lose_applied_entries)
     raft_status(raft, &status);
     ck_assert_uint_eq(status.last.index, 12);
     ck_assert_uint_eq(status.applied, 12);
-    ck_assert_uint_eq(status.durable_applied, 12);
     ck_assert_uint_eq(status.commit, 12);
     ck_assert(status.amnesia); /* it may have acknowledged 13 */
     raft_free(raft);
