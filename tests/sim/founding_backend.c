@@ -42,6 +42,7 @@ struct founding {
     unsigned sents_count, number;
     struct cluster_identity last[WORLD_NODES_MAX + 1]; /* of each node's data directory; none: it was empty */
     bool was_wiped;
+    bool was_given_up; /* a node that had not joined yet was taken out of cluster.members */
     unsigned restores;
     uint64_t newest_ms; /* when the newest cluster began */
     struct aside {
@@ -557,10 +558,26 @@ static enum step run_command(struct founding *founding, const struct words *word
     return done > 0 ? STEP_OK : STEP_NOTHING;
 }
 
+/* A restored node that has peers stops growing once its cluster.members names no missing node. If such a node is named
+ * again later, only an operator adds it. */
+static bool has_given_up(struct founding *founding)
+{
+    struct world *world = founding->world;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (live(founding, id) == NULL || !world->machines[id].is_alone)
+            continue;
+        uint32_t members = count_members(live(founding, id));
+        if (members > 1 && members < world->nodes)
+            return true;
+    }
+    return false;
+}
+
 static enum step command(void *self, const struct words *words)
 {
     struct founding *founding = self;
     enum step step = run_command(founding, words);
+    founding->was_given_up |= has_given_up(founding);
     check_identities(founding);
     return founding->world->error[0] != '\0' ? STEP_FAILED : step;
 }
@@ -601,7 +618,7 @@ static node_id find_successor(struct founding *founding, node_id id, bool is_mem
 static struct outcome foresee(struct founding *founding)
 {
     struct world *world = founding->world;
-    struct outcome ret = {.has_quorum = true, .all_can_join = !founding->was_wiped};
+    struct outcome ret = {.has_quorum = true, .all_can_join = !founding->was_wiped && !founding->was_given_up};
     const struct members *best = NULL;
     for (node_id id = 1; id <= world->nodes; id++) {
         const struct node *node = world_node(world, id);
