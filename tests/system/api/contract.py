@@ -67,9 +67,8 @@ class Contract:
         self.document = document
         self.paths = []
         for name, operations in document["paths"].items():
-            pattern = "".join(
-                f"[^/]*{re.escape(part)}" if i else re.escape(part) for i, part in enumerate(re.split(r"\{\w+\}", name))
-            )
+            # As in the server, a value may be empty, except before a verb: /v1/jobs/:cancel is the job ":cancel".
+            pattern = re.sub(r"\{\w+\}", "[^/]*", re.sub(r"\{\w+\}:", "[^/]+:", name)).replace(".", r"\.")
             self.paths.append((re.compile(pattern + "$"), name, operations))
         self.paths.sort(key=lambda row: row[1].count("{"))
 

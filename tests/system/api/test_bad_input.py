@@ -379,6 +379,7 @@ CASES = [
     ("POST", "/v1/messages:batch?atomic=1", '{"messages":[]}', None, 400, "bad_parameter", "'atomic'"),
     ("POST", MESSAGES + ":batch", '{"messages":[' + "1," * 70000 + "1]}", None, 413, "too_large", "values"),
     # others
+    ("GET", "/v1/jobs/:cancel", "{}", None, 415, "unsupported_media_type", "body"),
     ("DELETE", "/v1/admin/nodes/x", None, None, 400, "bad_parameter", "'node_id'"),
     ("GET", "/v1/slots/x", None, None, 400, "bad_parameter", "'slot'"),
     ("GET", "/livez?x=1", None, None, 400, "bad_parameter", "'x'"),
