@@ -14,7 +14,7 @@
 struct receiver {
     bool is_ready;     /* the install marker is durable: chunks may be fetched */
     bool is_stopped;   /* the sender ended the session: wait for another offer */
-    bool is_finishing; /* the disk thread is comparing the result with the sender's digest */
+    bool is_finishing; /* all rows are written, and no more chunks are used. Stays set until the next install */
     bool has_marker;   /* the store has a marker for `install` */
     node_id from;
     raft_term term;

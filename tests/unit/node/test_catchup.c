@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "helpers.h"
+#include "node/catchup/catchup.h"
 #include "node/checks/state.h"
 #include "node/erasure/erasure.h"
 #include "node/state/node_state.h"
@@ -688,6 +689,44 @@ START_TEST(a_chunk_of_an_ended_install_is_refused)
 }
 END_TEST
 
+/* Drops the END frames of an install, and keeps the body of the first one in the buffer `arg`. */
+static bool take_end(const struct parcel *parcel, void *arg)
+{
+    struct buf *end = arg;
+    if (parcel->kind != PARCEL_INSTALL || parcel_body(parcel).data[0] != CHUNK_END)
+        return false;
+    if (end->len == 0)
+        buf_append_bytes(end, parcel_body(parcel));
+    return true;
+}
+
+/* END also comes between the check of the rows and the turn that ends the install. A receiver that is not idle
+ * afterwards would never remove its replica when the slot moves away. */
+START_TEST(a_repeated_end_of_an_install_leaves_no_work)
+{
+    node_id leader;
+    struct world *world = short_world(15, 3, &leader);
+    node_id away = leave_behind(world, leader, 60, 20);
+    struct buf end = BUF_INIT;
+    world_drop_if(world, take_end, &end);
+    test_start(world, away);
+    world_run(world, 2000);
+    ck_assert_uint_gt(end.len, 0);
+    ck_assert(view_of(world, away).installing);
+    struct machine *machine = &world->machines[away];
+    do {
+        ck_assert_int_eq(node_receive_frame(machine->node, leader, FRAME_INSTALL, buf_bytes(&end), NULL), OK);
+        machine_turn(machine);
+    } while (machine_disk(machine, false));
+    world_run(world, 3000);
+    expect_equal(world);
+    ck_assert_uint_eq(metrics_of(world, away).recoveries_total, 1);
+    ck_assert(receiver_is_idle(node_group(machine->node, 0)));
+    buf_done(&end);
+    world_free(world);
+}
+END_TEST
+
 /* The next catch-up succeeds. */
 START_TEST(an_install_that_meets_a_limit_fails)
 {
@@ -1165,10 +1204,10 @@ Suite *suite_catchup(void)
         a_replica_with_older_rows_purges_them_again, a_copy_that_stalls_makes_purge_and_repair_overdue,
         an_operator_requests_a_full_install, a_flush_ends_while_an_install_begins, lost_chunks_are_sent_again,
         chunks_on_a_slow_link_are_sent_once, writes_continue_during_an_install, an_install_survives_a_change_of_leader,
-        a_chunk_of_an_ended_install_is_refused, an_install_that_meets_a_limit_fails,
-        a_replica_serves_no_reads_during_an_install, a_replica_catches_up_while_appends_continue,
-        a_replica_that_differs_from_the_majority_is_repaired, a_leader_that_differs_hands_over,
-        a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
+        a_chunk_of_an_ended_install_is_refused, a_repeated_end_of_an_install_leaves_no_work,
+        an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
+        a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,
+        a_leader_that_differs_hands_over, a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
         every_node_knows_at_once_who_has_applied_a_delete, a_replica_that_is_down_is_reported_as_unchecked);
     TCase *loops = tcase_create("loops");
     tcase_set_timeout(loops, 120);
