@@ -362,7 +362,7 @@ MUST_USE enum err node_read_snapshot(struct node *node, uint32_t slot, struct ms
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.
  * Takes no lock. */
 uint64_t node_applied_index(struct node *node, uint32_t slot);
-/* A change notification: the slot has applied the entries in (after, through]. */
+/* A change notification: the slot has applied the entries in (after, through]. After an install, `after` is 0. */
 struct node_notification {
     uint32_t slot;
     uint64_t after, through;

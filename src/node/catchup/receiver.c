@@ -639,7 +639,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     return_credits(group);
-    notifications_applied(group);
+    notifications_installed(group);
 }
 
 void receiver_wrote_last(struct group *group)

@@ -50,13 +50,21 @@ void notifications_add(struct node *node, struct node_notification notification)
         notifier->notifications[notifier->notifications_count++] = notification;
         *place = notifier->notifications_count;
     }
-    notifier->notifications[*place - 1].through = notification.through;
+    struct node_notification *queued = &notifier->notifications[*place - 1];
+    queued->after = MIN(queued->after, notification.after);
+    queued->through = notification.through;
 }
 
 void notifications_applied(struct group *group)
 {
     uint64_t before = atomic_exchange(&group->published_applied, group->applied);
     notifications_add(group->node, (struct node_notification){group->slot, before, .through = group->applied});
+}
+
+void notifications_installed(struct group *group)
+{
+    atomic_store(&group->published_applied, group->applied);
+    notifications_add(group->node, (struct node_notification){group->slot, .after = 0, .through = group->applied});
 }
 
 void notifications_call_ended(struct node *node)
