@@ -187,11 +187,13 @@ static void plan_slots(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
     uint64_t replicas_ms = UINT64_MAX;
-    for (uint32_t slot = 0; slot < plan->slot_count; slot++)
-        if (restore->has_full_backup || restore->replicas[slot].source != NULL)
-            replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
-        else
+    for (uint32_t slot = 0; slot < plan->slot_count; slot++) {
+        bool has_replica = restore->replicas[slot].source != NULL;
+        if (!has_replica && !restore->has_full_backup)
             ranges_add(&plan->missing, slot, slot);
+        if (has_replica || restore->files_count > 0) /* a differential backup also puts messages into a missing slot */
+            replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
+    }
     plan->known_ms = MAX(plan->cluster.began_ms, replicas_ms == UINT64_MAX ? 0 : replicas_ms);
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++)
         plan->known_ms = MAX(plan->known_ms, file->state->began_ms);
