@@ -78,8 +78,8 @@ struct raft {
     struct raft_config_at *configs; /* owned, ascending; the last one is the current one */
     uint32_t configs_count, configs_capacity;
     raft_index verified; /* this log is known to equal the leader's up to this index */
-    raft_index applied; /* the last applied entry */
-    raft_index handed;  /* the last entry that an update has listed for the driver to apply */
+    raft_index applied;  /* the last applied entry */
+    raft_index handed;   /* the last entry that an update has listed for the driver to apply */
 
     /* The current time in ticks. In the other *_tick fields, 0 means never. */
     uint64_t tick;

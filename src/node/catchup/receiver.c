@@ -181,7 +181,7 @@ static void sink_op_forget(struct disk_task *task)
 static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
 {
     assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
-    assert(catchup_of(group)->receiver.last == NULL); /* a task after the final batch would stay in `ops` for ever */
+    assert(catchup_of(group)->receiver.last == NULL); /* a task after the final batch would never leave `ops` */
     struct sink_op *op = alloc_zero(sizeof(*op));
     *op = (struct sink_op){
         .task = {.slot = group->slot, .run = sink_op_run, .done = sink_op_reported, .forget = sink_op_forget},
