@@ -14,6 +14,11 @@ interface Document {
   getElementById(id: string): any;
 }
 
+// The target of a pointer event is an element.
+interface PointerEvent {
+  readonly target: Element;
+}
+
 // The events of a service worker
 interface WindowEventMap {
   install: Event & { waitUntil(work: Promise<unknown>): void };

@@ -5,6 +5,7 @@
 "use strict";
 
 const POLL_MS = 2000;
+const PRESS_MS = 5000; // how long an update waits for the release of a link or button
 const HISTORY = 90; // points per chart
 const SAMPLES_MS = 61000; // how long samples of the metrics are kept
 const SAMPLED_SILENT_MS = 20000; // after this time without a sample, the charts begin again with another node
@@ -80,9 +81,28 @@ function svg(tag, attributes, ...children) {
   return node;
 }
 
-// Replaces the contents of element `id`. Keeps the focus on the element with the same data-key.
+// A browser drops a click if its element is replaced between the press and the release.
+let press = null; // { target, end }
+const postponedFills = new Map(); // timers, by the id of their element
+
+function watchPresses() {
+  document.addEventListener("pointerdown", (event) => {
+    press = { target: event.target.closest("a, button"), end: performance.now() + PRESS_MS };
+  });
+  for (const name of ["pointerup", "pointercancel"]) document.addEventListener(name, () => { press = null; });
+}
+
+const isPressedIn = (place) => press !== null && performance.now() < press.end && place.contains(press.target);
+
+// Replaces the contents of element `id`, as soon as no link or button in it is pressed. Keeps the focus on the element
+// with the same data-key.
 function fill(id, ...nodes) {
   const place = $(id), focused = document.activeElement;
+  clearTimeout(postponedFills.get(id));
+  if (isPressedIn(place)) {
+    postponedFills.set(id, setTimeout(fill, 50, id, ...nodes));
+    return;
+  }
   const key = focused && place.contains(focused) ? focused.getAttribute("data-key") : null;
   place.replaceChildren(...nodes.flat().filter((node) => node !== null));
   if (key) {
@@ -1187,6 +1207,7 @@ function nextTheme() {
 
 function start() {
   chooseTheme(localStorage.getItem("lethe-theme"));
+  watchPresses();
   $("theme").addEventListener("click", nextTheme);
   $("pause").addEventListener("click", () => {
     state.paused = !state.paused;

@@ -565,6 +565,10 @@ def test_in_a_browser(site):
         shows(browser, "#turns", "beans", "Chili", "2 / 2")
         click(".user .left")
         shows(browser, "#turns", "lentil soup")
+        # A tab that becomes visible connects again, and draws all turns anew.
+        browser.click_slowly(".user .pen", "document.onvisibilitychange()")
+        soon(browser, "the dialog", "return document.querySelector('#edit-dialog').open")
+        browser.run("document.querySelector('#edit-dialog').close()")
         equal(
             ask_model("Can I freeze it?", "Yes, for about three months. Add the lemon after you reheat it.", END).turns,
             [question, SOUP, "Can I freeze it?"],

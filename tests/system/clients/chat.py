@@ -345,10 +345,12 @@ def test_the_page():
         scroll_through_a_room(browser, bob)
         talk(browser, bob, folder)
         meet_a_legal_hold(browser, port + 1)
+        click_while_a_message_arrives(browser, bob)
         join_and_lose_rooms(browser, bob)
 
         room, doomed = bob.rooms["Launch"], secrets.token_hex(8)
         seq = bob.send(room, doomed)
+        shows(browser, "#inbox", doomed)  # the room has moved to the top
         enter(browser, room)
         shows(browser, "#messages", doomed)
         soon(browser, "the service worker", "return navigator.serviceWorker.ready.then(() => true)")
@@ -416,6 +418,10 @@ def sign_in(browser):
 
 def enter(browser, room):
     browser.click(f"[href='#{room}']")
+    is_in(browser, room)
+
+
+def is_in(browser, room):
     soon(browser, "the room", "return document.querySelector('[aria-current]')?.hash === arguments[0]", f"#{room}")
 
 
@@ -454,6 +460,16 @@ def scroll_through_a_room(browser, bob):
     lacks(browser, "note 1:")
     bob.send(room, "The build is green again.")
     shows(browser, "[aria-current] .unread", "1")  # Ann has not scrolled down to it
+
+
+def click_while_a_message_arrives(browser, bob):
+    """The message changes the room's entry in the inbox, and moves it to the top."""
+    room = bob.rooms["General"]
+    message = {"client_msg_no": "during-a-click", "payload": {"text": "Sent from another tab."}}
+    request = {"method": "POST", "headers": {"Content-Type": "application/json"}, "body": json.dumps(message)}
+    browser.click_slowly(f"[href='#{room}']", "fetch(...arguments)", messages_of(room), request)
+    is_in(browser, room)
+    shows(browser, "#inbox a:first-child", "Sent from another tab.")
 
 
 def talk(browser, bob, folder):

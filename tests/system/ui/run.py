@@ -94,6 +94,22 @@ class Browser:
     def click(self, selector):
         self.act(selector, "click", {})
 
+    def click_slowly(self, selector, meanwhile, *args):
+        """Holds the mouse button for a second. The script `meanwhile` begins at the press."""
+        x, y = self.run(
+            "const box = document.querySelector(arguments[0]).getBoundingClientRect();"
+            "return [box.x + box.width / 2, box.y + box.height / 2].map(Math.round)",
+            selector,
+        )
+        self.run(f"addEventListener('mousedown', () => {{ {meanwhile} }}, {{ once: true }})", *args)
+        actions = [
+            {"type": "pointerMove", "x": x, "y": y},
+            {"type": "pointerDown", "button": 0},
+            {"type": "pause", "duration": 1000},
+            {"type": "pointerUp", "button": 0},
+        ]
+        self.call("POST", "/actions", {"actions": [{"type": "pointer", "id": "mouse", "actions": actions}]})
+
     def type(self, selector, text):
         self.act(selector, "value", {"text": text})
 
@@ -219,6 +235,14 @@ def test_slots(nodes, browser):
     soon(browser, "three replicas", "return document.querySelectorAll('#slot-detail tbody tr').length === 3")
     check(browser.run("return document.activeElement.dataset.key") == "slot-2", "the selection is lost")
     browser.shot("slots")
+
+
+def test_click_during_an_update(nodes, browser):
+    """A click counts, also if the page gets new data between the press and the release."""
+    browser.go(nodes.node(1), "/ui/#slots")
+    soon(browser, "64 tiles", "return document.querySelectorAll('.tile.ok').length === 64")
+    browser.click_slowly("[data-key=slot-3]", "refresh()")
+    soon(browser, "slot 3", HAS, "#slot-detail", "Slot 3")
 
 
 def test_addresses(nodes, browser):
@@ -562,6 +586,7 @@ def test_no_leader(nodes, browser):
 TESTS = (
     test_overview,
     test_slots,
+    test_click_during_an_update,
     test_addresses,
     test_times,
     test_gaps,

@@ -9,6 +9,26 @@ export function make(tag, properties, ...children) {
   return element;
 }
 
+/** How long `fill` waits for the release of a link or button. */
+const PRESS_TIME = 5000;
+let press = null; // {target, end}
+const postponedFills = new Map(); // timers, by their element
+
+document.onpointerdown = ({ target }) => {
+  press = { target: target.closest("a, button"), end: performance.now() + PRESS_TIME };
+};
+document.onpointerup = document.onpointercancel = () => {
+  press = null;
+};
+
+/** Replaces the children of `parent`. It waits while one is pressed, because the browser would drop that click. */
+export function fill(parent, children) {
+  clearTimeout(postponedFills.get(parent));
+  const isPressed = press !== null && performance.now() < press.end && parent.contains(press.target);
+  if (isPressed) postponedFills.set(parent, setTimeout(fill, 50, parent, children));
+  else parent.replaceChildren(...children);
+}
+
 /** Returns a button with a symbol of icons.svg. */
 export function iconButton(icon, label, onclick) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The open conversation. It shows only what the server's events say (events.py), so all tabs agree.
-import { $, action, call, confirmIn, editIn, iconButton, make, randomId } from "./common.js";
+import { $, action, call, confirmIn, editIn, fill, iconButton, make, randomId } from "./common.js";
 import { markdown } from "./markdown.js";
 import * as sidebar from "./sidebar.js";
 
@@ -64,7 +64,7 @@ function apply({ title, current, answering, turns, removed, draft }, isFirst) {
   Object.assign(state, { title, current, answering, draft: (isSameAnswer ? state.draft : "") + draft.join("") });
 
   if (isFirst || !isSameAnswer || !isSameTree) render();
-  $("draft").replaceChildren(...markdown(state.draft));
+  fill($("draft"), markdown(state.draft));
   if (isAtEnd || (answering && !isSameAnswer)) $("scroller").scrollTop = $("scroller").scrollHeight;
 }
 
@@ -84,10 +84,9 @@ function render() {
   $("title").textContent = state.title;
   $("rename").hidden = $("remove").hidden = !state.title && !turns.length;
   $("welcome").hidden = turns.length > 0;
-  $("turns").replaceChildren(...turns.map(turnElement));
+  fill($("turns"), turns.map(turnElement));
   $("draft").hidden = $("stop").hidden = !isAnswering;
   $("ask").hidden = isAnswering;
-  for (const button of $("turns").querySelectorAll("button")) button.disabled ||= isAnswering;
   if (state.title) sidebar.setTitle(name, state.title);
 }
 
@@ -106,6 +105,7 @@ function turnElement(turn) {
     if (turn.parent) tools.append(iconButton("again", "Regenerate", action(() => regenerate(turn.parent))));
   }
   element.append(tools);
+  for (const button of element.querySelectorAll("button")) button.disabled ||= state.answering !== null;
   return element;
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The list of conversations, the latest first, one page at a time.
-import { $, action, call, make } from "./common.js";
+import { $, action, call, fill, make } from "./common.js";
 
 let entries = []; // {id, title, time}
 let cursor = null; // of the next page
@@ -47,7 +47,7 @@ function render() {
     const ariaCurrent = id === selected ? "page" : null;
     elements.push(make("a", { href: `#${encodeURIComponent(id)}`, title, ariaCurrent }, title));
   }
-  $("titles").replaceChildren(...elements);
+  fill($("titles"), elements);
   $("more").hidden = !cursor;
 }
 

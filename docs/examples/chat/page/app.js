@@ -7,6 +7,8 @@ import * as view from "./view.js";
 /** The distance in pixels at which the list counts as scrolled to an end. */
 const NEAR = 80;
 const NOTICE_TIME = 8000;
+/** How long a change waits for the release of a link or button. */
+const PRESS_TIME = 5000;
 
 const $ = (id) => document.getElementById(id);
 /** It is set at once, also offline. The gateway learns of it whenever the page loads. */
@@ -20,6 +22,8 @@ let draft = {};
 let isAtEnd = true;
 let isLoading = false;
 let noticeTimer;
+let pressEnd = 0;
+let renderTimer;
 
 function showNotice(text) {
   $("notice").textContent = text;
@@ -42,8 +46,22 @@ function handler(action) {
 
 // Showing
 
+// A browser drops a click if its element is replaced or moved between the press and the release.
+const isPressed = () => performance.now() < pressEnd;
+document.onpointerdown = ({ target }) => {
+  pressEnd = target.closest("a, button") ? performance.now() + PRESS_TIME : 0;
+};
+document.onpointerup = document.onpointercancel = () => {
+  pressEnd = 0;
+};
+
 function render() {
   if (!chat.team) return;
+  clearTimeout(renderTimer);
+  if (isPressed()) {
+    renderTimer = setTimeout(render, 50);
+    return;
+  }
   const room = openRoom();
   $("app").hidden = false;
   $("app").classList.toggle("has-room", !!room);
@@ -72,7 +90,7 @@ function renderRoom(room) {
 /** Marks the room as read at the end of the list, and loads what is missing at its start. */
 const followScrolling = handler(async () => {
   const room = openRoom();
-  if (!room) return;
+  if (!room || isPressed()) return; // during a press, the list can be out of date
   if (isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
   const wantsOlder = $("messages").scrollTop < NEAR && chat.hasOlder(room);
   if (isLoading || chat.isOffline || !(wantsOlder || chat.lacksReactions(room))) return;
@@ -128,6 +146,7 @@ $("messages").onclick = handler(async (event) => {
   const room = openRoom();
   const seq = Number(button.closest("article").dataset.seq);
   const message = chat.messages(room).find((one) => one.message_seq === seq);
+  if (!message) return; // it was deleted during the press
   await MESSAGE_ACTIONS[button.dataset.action](room, message, button);
 });
 
