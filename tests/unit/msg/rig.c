@@ -23,10 +23,12 @@ static void open_store(struct rig *rig)
     options.new_incarnation = 7;
     ck_assert_ok(rig->disk != NULL ? memdisk_open_store(rig->disk, &options, &rig->store, why)
                                    : store_open(&options, &rig->store, why));
+    /* The default size of msg_new would cost each test the time to clear 8 MiB. */
+    uint64_t cache_channels = rig->cache_channels != 0 ? rig->cache_channels : 10000;
     struct msg_options msg_options = {.store = rig->store,
                                       .slot_count = RIG_SLOTS,
                                       .recent_changes = rig->recent_changes,
-                                      .memory_bytes = rig->cache_channels * 400, /* about one head */
+                                      .memory_bytes = cache_channels * 400, /* about one head */
                                       .batch_max_bytes = rig->batch_max_bytes};
     rig->msg = msg_new(&msg_options);
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
