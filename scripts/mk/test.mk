@@ -39,10 +39,10 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \
-	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" man-check formats-check install-check \
-	       fuzz-api prosody-check files-check chat-check \
-	    -- alerts-check ui-check assistant-check clients-check readme-check guide-check demo-check "fuzz-live LIVE_SECONDS=6" proxy-check valgrind \
-	    -- ops-check api-check \
+	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" prosody-check \
+	    -- alerts-check ui-check assistant-check clients-check readme-check demo-check chat-check fuzz-api \
+	    -- ops-check proxy-check files-check man-check formats-check install-check valgrind \
+	    -- guide-check "fuzz-live LIVE_SECONDS=6" api-check \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
 	    --nice mutants-quick lint scenario "$(ASAN) sim N=20" "sim N=300" "sim-rocks N=20" \
 	    --then $(THEN)
