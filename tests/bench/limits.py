@@ -534,10 +534,10 @@ def blocks(report, scale):
                 wait(begin(erases), erases)
             return 1000 * (cluster.cpu_s()[0] - before) / accounts
 
-        first_ms = [cost_ms(erases) for erases in (False, True)]
+        first_ms = {erases: cost_ms(erases) for erases in (False, True)}
         for done in range(0, count, 100):
             wait([begin(False) for _ in range(min(100, count - done))][-1])
-        for erases, name in enumerate(("deleting", "erasing")):
+        for erases, name in ((False, "deleting"), (True, "erasing")):
             ms = cost_ms(erases)
             show(
                 report,
