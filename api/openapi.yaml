@@ -4954,7 +4954,7 @@ components:
         family:
           type: string
           description: >-
-            default, slots, messages, channels, deleted, delete_log, dedup or users; absent means all
+            default, slots, messages, channels, deleted, delete_log, indexes, dedup or users; absent means all
         node:
           type: integer
           minimum: 1

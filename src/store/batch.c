@@ -207,14 +207,14 @@ void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel cha
     assert(row->log_index != 0);
     key_edit(&key, slot, channel, seq);
     record_edit_encode(&batch->value, key_bytes(&key), row);
-    store_batch_put(batch, STORE_DELETE_LOG, &key);
+    store_batch_put(batch, STORE_INDEXES, &key);
 }
 
 void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq)
 {
     struct store_key key;
     key_edit(&key, slot, channel, seq);
-    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+    store_batch_remove(batch, STORE_INDEXES, &key);
 }
 
 static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot, struct channel channel,
@@ -332,14 +332,12 @@ void store_remove_user_channels(struct store_batch *batch, uint32_t slot)
 
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
 {
-    static const enum store_family families[] = {STORE_MESSAGES,   STORE_CHANNELS, STORE_DELETED,
-                                                 STORE_DELETE_LOG, STORE_DEDUP,    STORE_USERS};
     struct store_key start, end;
     key_slot(&start, slot);
     key_slot(&end, slot);
     key_end_of_prefix(&end);
-    for (size_t i = 0; i < ARRAY_LEN(families); i++)
-        store_batch_remove_range(batch, families[i], &start, &end);
+    for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
+        store_batch_remove_range(batch, family, &start, &end);
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
         store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
 }

@@ -230,7 +230,7 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     iter->snapshot = snapshot;
     key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
     key_step(&iter->lower);
-    key_edits(&iter->upper, slot);
+    key_delete_blocks(&iter->upper, slot);
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
 
@@ -250,7 +250,7 @@ struct store_iter *store_iter_edits(struct store *store, const struct store_snap
     key_edit(&iter->lower, slot, channel, from);
     key_edit(&iter->upper, slot, channel, to);
     key_step(&iter->upper);
-    return start(iter, snapshot, STORE_DELETE_LOG);
+    return start(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -258,7 +258,7 @@ struct store_iter *store_iter_slot_edits(struct store *store, const struct store
     struct store_iter *iter = iter_new(store, KIND_EDITS);
     key_edits(&iter->lower, slot);
     key_ttls(&iter->upper, slot, NULL);
-    return start(iter, snapshot, STORE_DELETE_LOG);
+    return start(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)

@@ -8,9 +8,10 @@
 #include "base/buf.h"
 
 /* The byte that distinguishes the kinds of rows in a family: the first byte of the key in `slots`, the third in
- * `delete_log` and `users`. */
+ * `delete_log`, `indexes` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
-enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4, DELETE_LOG_BLOCK = 5 };
+enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_BLOCK = 3 };
+enum { INDEXES_EDIT = 1, INDEXES_TTL = 2 };
 enum { USERS_PROOF = 0, USERS_JOB = 1, USERS_CHANNEL = 2, USERS_JOB_INDEX = 3 };
 
 static void add_u8(struct store_key *key, uint8_t value)
@@ -202,7 +203,7 @@ void key_delete_block(struct store_key *ret, uint32_t slot, struct channel chann
 void key_edits(struct store_key *ret, uint32_t slot)
 {
     key_slot(ret, slot);
-    add_u8(ret, DELETE_LOG_EDIT);
+    add_u8(ret, INDEXES_EDIT);
 }
 
 void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq)
@@ -222,7 +223,7 @@ bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret
 void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel)
 {
     key_slot(ret, slot);
-    add_u8(ret, DELETE_LOG_TTL);
+    add_u8(ret, INDEXES_TTL);
     if (channel != NULL)
         add_channel(ret, *channel);
 }

@@ -38,7 +38,7 @@ void key_slot_value(struct store_key *ret, uint32_t slot, uint8_t which);
 void key_config(struct store_key *ret, uint32_t slot, uint64_t index);
 bool key_config_parse(struct bytes key, uint64_t *ret_index);
 
-/* Prefix of all keys of the slot in messages, channels, deleted, delete_log and dedup. */
+/* Prefix of all keys of the slot in STORE_MESSAGES and each later family. */
 void key_slot(struct store_key *ret, uint32_t slot);
 
 /* Keys of STORE_CHANNELS; with a seq, of STORE_MESSAGES; with the first seq of a range, of STORE_DELETED. */
@@ -58,6 +58,8 @@ void key_delete_blocks(struct store_key *ret, uint32_t slot); /* prefix of the i
 /* Key in the index from seqs to records (delete_log.c). key_delete_index_parse extracts log_index from it. */
 void key_delete_block(struct store_key *ret, uint32_t slot, struct channel channel, uint8_t level, uint64_t start,
                       uint64_t log_index);
+
+/* Keys of STORE_INDEXES. */
 void key_edits(struct store_key *ret, uint32_t slot); /* prefix of the index of edited messages */
 void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);

@@ -111,6 +111,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         err = decode_user(key, value, &row);
         break;
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         return ERR_CORRUPT;
@@ -159,6 +160,7 @@ static void make_key(const struct store_row *row, struct store_key *ret)
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
         break;
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         assert(!"a family of a slot's state");
@@ -200,6 +202,7 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
             record_user_channel_encode(value, bytes, &row->user_channel);
         break;
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         assert(!"a family of a slot's state");
@@ -246,8 +249,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_dedup(&raw->lower, range->slot, range->generation, *range->channel, range->from_id);
         key_dedup_channel(&raw->upper, range->slot, range->generation, *range->channel);
         key_end_of_prefix(&raw->upper);
-    } else if (range->of_edits) {
-        assert(range->family == STORE_DELETE_LOG);
+    } else if (range->family == STORE_INDEXES) {
         key_edits(&raw->lower, range->slot);
         raw->upper = raw->lower;
         key_end_of_prefix(&raw->upper);

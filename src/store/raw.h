@@ -71,12 +71,13 @@ void store_batch_put_raw(struct store_batch *batch, enum store_family family, st
 struct store_raw;
 
 struct store_raw_range {
-    enum store_family family; /* messages, channels, deleted, delete log, dedup, users */
+    /* STORE_MESSAGES or a later one. The delete log gives only its records, and STORE_INDEXES only the index of edited
+     * messages: a receiver builds the other indexes itself. */
+    enum store_family family;
     uint32_t slot;
     const struct channel *channel; /* dedup only; if not NULL, selects the rows of this channel in `generation` */
     uint64_t generation;
     struct hash128 from_id; /* with `channel`: start at this dedup id; zero: at the first row */
-    bool of_edits;          /* for the delete log: the index of edited messages, instead of the records */
     struct bytes after;     /* start after this key; empty: from the beginning */
 };
 

@@ -205,12 +205,12 @@ static void edit_fields(struct codec *codec, void *row)
 
 void record_edit_encode(struct buf *value, struct bytes key, const struct row_edit *row)
 {
-    encode(value, STORE_DELETE_LOG, key, edit_fields, row);
+    encode(value, STORE_INDEXES, key, edit_fields, row);
 }
 
 enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edit *ret)
 {
-    enum err err = decode(STORE_DELETE_LOG, key, value, edit_fields, ret);
+    enum err err = decode(STORE_INDEXES, key, value, edit_fields, ret);
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 

@@ -22,7 +22,7 @@
 const char *const engine_family_names[STORE_FAMILIES] = {
     [STORE_DEFAULT] = "default",   [STORE_SLOTS] = "slots",     [STORE_MESSAGES] = "messages",
     [STORE_CHANNELS] = "channels", [STORE_DELETED] = "deleted", [STORE_DELETE_LOG] = "delete_log",
-    [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users"};
+    [STORE_INDEXES] = "indexes",   [STORE_DEDUP] = "dedup",     [STORE_USERS] = "users"};
 
 void store_options_init(struct store_options *options)
 {

@@ -25,7 +25,8 @@ enum store_family {
     STORE_MESSAGES,
     STORE_CHANNELS,
     STORE_DELETED,
-    STORE_DELETE_LOG, /* delete records by log index; their indexes; the indexes of edits and of ttls (ttl.h) */
+    STORE_DELETE_LOG, /* delete records by log index, and their indexes by channel and by seq */
+    STORE_INDEXES,    /* the indexes of edited messages, and of messages with a ttl (ttl.h) */
     STORE_DEDUP,
     STORE_USERS, /* the channels in which each user has written, delete jobs, and proofs of purges */
     STORE_FAMILIES
@@ -230,8 +231,8 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
                             const struct row_user_channel *row);
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
 void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of all users */
-/* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, dedup
- * rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
+/* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, indexes,
+ * dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
  * other slot values and the applied position. The caller sets the position in the same batch. */
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the ttl index (ttl.h). Its rows are in the family STORE_DELETE_LOG. The key has the channel, the
+/* Writes and reads the ttl index (ttl.h). Its rows are in the family STORE_INDEXES. The key has the channel, the
  * time of expiry and the seq; the value has the ttl in seconds. */
 #include "store/ttl.h"
 
@@ -14,8 +14,8 @@ void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel chan
     uint32_t ttl_s = message->body.expire_s;
     const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
     key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
-    record_opaque_encode(&batch->value, STORE_DELETE_LOG, key_bytes(&key), bytes_of(value, sizeof(value)));
-    store_batch_put(batch, STORE_DELETE_LOG, &key);
+    record_opaque_encode(&batch->value, STORE_INDEXES, key_bytes(&key), bytes_of(value, sizeof(value)));
+    store_batch_put(batch, STORE_INDEXES, &key);
 }
 
 void store_remove_ttl(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t expires_ms,
@@ -23,7 +23,7 @@ void store_remove_ttl(struct store_batch *batch, uint32_t slot, struct channel c
 {
     struct store_key key;
     key_ttl(&key, slot, channel, expires_ms, seq);
-    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+    store_batch_remove(batch, STORE_INDEXES, &key);
 }
 
 void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel channel)
@@ -32,13 +32,13 @@ void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel 
     key_ttls(&start, slot, &channel);
     end = start;
     key_end_of_prefix(&end);
-    store_batch_remove_range(batch, STORE_DELETE_LOG, &start, &end);
+    store_batch_remove_range(batch, STORE_INDEXES, &start, &end);
 }
 
 static enum err decode(struct bytes key, struct bytes value, struct row_ttl *ret)
 {
     struct reader reader;
-    enum err err = record_open(STORE_DELETE_LOG, key, value, &reader);
+    enum err err = record_open(STORE_INDEXES, key, value, &reader);
     if (err != OK)
         return err;
     ret->ttl_s = reader_le32(&reader);
@@ -51,7 +51,7 @@ static enum err visit_range(struct store *store, const struct store_snapshot *sn
                             const struct store_key *end, bool is_scan, store_ttl_visitor *visit, void *arg)
 {
     const struct engine_ops *ops = store->engine->ops;
-    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_INDEXES,
                                              key_bytes(start), key_bytes(end), is_scan);
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
@@ -87,7 +87,7 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
         key_end_of_prefix(&start);
     key_ttls(&end, slot, NULL);
     key_end_of_prefix(&end);
-    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_INDEXES,
                                              key_bytes(&start), key_bytes(&end), false);
     ops->iter_first(iter);
     enum err err = ERR_NOT_FOUND;

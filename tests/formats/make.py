@@ -299,8 +299,9 @@ def kinds_in(folder, names):
             found |= {("default", text) for text in known["default"] if key.startswith(text.encode())}
         elif number == family["STORE_SLOTS"]:
             found |= {("slots", key[0])} | ({("value", key[3])} if key[0] == known["slots"]["SLOTS_VALUE"] else set())
-        elif number in (family["STORE_DELETE_LOG"], family["STORE_USERS"]):
-            found.add(("users" if number == family["STORE_USERS"] else "delete_log", key[2]))
+        for group in ("delete_log", "indexes", "users"):
+            if number == family["STORE_" + group.upper()]:
+                found.add((group, key[2]))
     return {
         group: {name: number for name, number in names.items() if (group, number) in found}
         for group, names in known.items()

@@ -602,8 +602,8 @@ static void draw_disk_fault(struct rng *rng, struct buf *line, void *state)
 }
 
 /* Families in the order of their probability. Messages are damaged most often. */
-static const char *const families[] = {"messages", "messages",   "messages", "channels", "deleted",
-                                       "dedup",    "delete_log", "slots",    "log",      "log"};
+static const char *const families[] = {"messages",   "messages", "messages", "channels", "deleted", "dedup",
+                                       "delete_log", "indexes",  "slots",    "log",      "log"};
 enum { DATA_FAMILIES = 7 }; /* the first ones, which an install replaces */
 
 /* Two nodes are damaged while both are down: their rows, their logs, or one of each. The bits in the logs are mostly in

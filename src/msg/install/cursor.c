@@ -103,6 +103,7 @@ uint8_t step_of_family(enum store_family family)
     case STORE_USERS:
         return STEP_USERS;
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         return 0;

@@ -166,6 +166,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         store_put_delete_job(sink->batch, sink->slot, NULL, &row->delete_job); /* also writes its index rows */
         return OK;
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         assert(!"store_row_decode returns no other family");

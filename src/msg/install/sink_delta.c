@@ -495,6 +495,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
         return row->kind == STORE_USERS_JOB ? merge_delete_job(sink, row, why)
                                             : merge_user_channel(sink, row, raw, why);
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
         break;

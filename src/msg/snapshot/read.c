@@ -77,6 +77,7 @@ struct hash128 row_hash(const struct store_row *row)
     case STORE_USERS:
         return user_row_hash(row);
     case STORE_DEFAULT:
+    case STORE_INDEXES:
     case STORE_FAMILIES:
         break;
     }
@@ -356,8 +357,7 @@ static enum err add_family(struct msg_snapshot *snapshot, enum store_family fami
 {
     struct msg_source *source = snapshot->source;
     struct chunk_writer *writer = &snapshot->writer;
-    const struct store_raw_range range = {family, source->slot, .of_edits = snapshot->section == SECTION_EDITS,
-                                          .after = bytes_of(writer->at.key, writer->at.key_len)};
+    const struct store_raw_range range = {family, source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
     enum err err = OK;
     for (uint32_t scanned = 1; !writer->is_full && store_raw_next(raw); scanned++) {
@@ -377,7 +377,7 @@ static enum err add_section(struct msg_snapshot *snapshot, struct why *why)
 {
     static const enum store_family families[SECTIONS] = {
         [SECTION_CHANNELS] = STORE_CHANNELS, [SECTION_DELETED] = STORE_DELETED, [SECTION_RECORDS] = STORE_DELETE_LOG,
-        [SECTION_EDITS] = STORE_DELETE_LOG,  [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
+        [SECTION_EDITS] = STORE_INDEXES,     [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
     if (snapshot->section == SECTION_VALUES)
         return source_add_values(&snapshot->writer, why);
     if (snapshot->section != SECTION_MESSAGES)

@@ -7,10 +7,12 @@
 enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf *ranges, struct why *why)
 {
     const struct chunk_row *raw = &row->raw;
-    enum err err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->is);
-    row->is_edit = err == ERR_CORRUPT && raw->family == STORE_DELETE_LOG;
+    enum err err;
+    row->is_edit = raw->family == STORE_INDEXES;
     if (row->is_edit)
         err = store_edit_decode(slot, raw->key, raw->value, &row->is);
+    else
+        err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->is);
     if (err != OK)
         return why_set(why, err, "cannot decode a row of slot %u: %s", slot, err_sentence(err));
     if (row->is.slot != slot)

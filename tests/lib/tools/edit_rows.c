@@ -39,7 +39,8 @@ static enum store_family family_of(const char *name)
 {
     static const char *const names[STORE_FAMILIES] = {
         [STORE_MESSAGES] = "messages",     [STORE_CHANNELS] = "channels", [STORE_DELETED] = "deleted",
-        [STORE_DELETE_LOG] = "delete_log", [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users",
+        [STORE_DELETE_LOG] = "delete_log", [STORE_INDEXES] = "indexes",   [STORE_DEDUP] = "dedup",
+        [STORE_USERS] = "users",
     };
     for (int i = 0; i < STORE_FAMILIES; i++)
         if (names[i] != NULL && strcmp(names[i], name) == 0)

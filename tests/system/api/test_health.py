@@ -352,7 +352,7 @@ def test_compactions(_daemon):
         job = wait_job(client, client.post("/v1/admin/compactions", {}, expect=202).headers["location"])
         equal(
             [i["family"] for i in job["items"]],
-            ["default", "slots", "messages", "channels", "deleted", "delete_log", "dedup", "users"],
+            ["default", "slots", "messages", "channels", "deleted", "delete_log", "indexes", "dedup", "users"],
         )
         item = [i for i in job["items"] if i["family"] == "messages"][0]
         check(item["bytes_before"] > 18 * 60000 and item["bytes_after"] < 60000, item)

@@ -116,7 +116,7 @@ START_TEST(a_damaged_ttl_does_not_keep_later_messages)
     struct store_key key;
     struct store_batch *batch = store_batch_new(rig.store);
     key_ttl(&key, room_slot(), channel_of("room"), START_MS + 5000, 1);
-    store_batch_put_raw(batch, STORE_DELETE_LOG, key_bytes(&key), bytes_of_string("\1damaged!"));
+    store_batch_put_raw(batch, STORE_INDEXES, key_bytes(&key), bytes_of_string("\1damaged!"));
     ck_assert_ok(store_write(rig.store, batch, false, NULL));
     store_batch_free(batch);
     struct msg_expired_channel item = look(&rig, START_MS + 20000);
