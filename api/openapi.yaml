@@ -4042,7 +4042,7 @@ components:
                   is not done or was cancelled, so that it can get the slot back with what it has; former_replica, if it has given up
                   the slot and not purged it yet; no_replica, if it gets the slot and has nothing of it yet;
                   or, while it purges: snapshot, iterator, manifest,
-                  compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log, disk, damaged_table or
+                  compaction, write_ahead_log, transfer, replica_behind, raft_log, disk, damaged_table or
                   error. An operator may have to act on node_down and the last three. Empty if the node waits for nothing.
                 type: array
                 items:
@@ -4628,9 +4628,6 @@ components:
           type: integer
           format: int64
         applied_index:
-          type: integer
-          format: int64
-        durable_applied_index:
           type: integer
           format: int64
         first_index:

@@ -19,7 +19,7 @@ arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
 # What another version of RocksDB, libmicrohttpd, SQLite or the compilers can break.
-LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access,examples
+LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,lost_wal,erasure,access,examples
 test-libraries:
 	$(Q)scripts/install-deps build test fuzz
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) all cluster-tools $(BUILD)/unit/store $(BUILD)/unit/http

@@ -51,8 +51,7 @@ MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct snap
 
 /* ---- building a slot (merge.c, channels.c, undo.c) -------------------------------------------------- */
 /* For each source, the newest first: msg_merge_begin_source, msg_merge_add for its rows, and msg_merge_end_source. Then
- * msg_merge_end. The first source decides what exists, and the others supply what it lacks. The functions bypass the
- * write-ahead log, so the rows are durable only after store_flush. */
+ * msg_merge_end. The first source decides what exists, and the others supply what it lacks. The rows are not synced. */
 struct msg_merge;
 
 /* The delete or job that a restore takes back. */

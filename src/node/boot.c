@@ -352,7 +352,7 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->vote = status.vote;
     group->commit = status.commit;
     group->last_at_start = status.last.index;
-    group->applying = group->applied = group->durable_applied = run->boot.applied;
+    group->applying = group->applied = run->boot.applied;
     notifications_applied(group);
     group->durable_seq = status.durable_seq;
     group->role = status.role;
@@ -406,7 +406,6 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
 
 static enum err boot_again(struct group *group, struct why *why)
 {
-    assert(list_is_empty(&group->undurable));
     struct node *node = group->node;
     list_remove(&group->dirty);
     group_release_payloads(group);

@@ -48,8 +48,6 @@ static void group_applied(struct group *group, raft_index index)
     group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index);
-    if (list_is_empty(&group->undurable))
-        list_append(&group->node->undurable, &group->undurable);
     group_dirty(group);
     group_touch(group);
     notifications_applied(group);

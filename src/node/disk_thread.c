@@ -252,9 +252,13 @@ static void write_passes(const struct node_disk_job *job, bool is_synced)
 
 static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
-    bool has_rows = has_installed || store_batch_has_rows(write->batch);
-    enum err err =
-        has_rows ? store_write(node->store, write->batch, true, why) : store_write_log(node->store, write->batch, why);
+    /* Most jobs sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must be
+     * durable first (rule R12 in src/raft/README.md). */
+    bool removes_entries = write->compactions_count > 0;
+    bool syncs_rows = removes_entries || has_installed || store_batch_has_rows(write->batch);
+    enum err err = syncs_rows ? store_write(node->store, write->batch, true, why)
+                              : store_write_log(node->store, write->batch, why);
+
     if (err == OK && write->moved != 0)
         err = store_move_log(node->store, write->moved - 1, why);
     if (err == OK && (write->renews_log || write->continues_renewal))

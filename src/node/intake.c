@@ -27,24 +27,6 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_JOB] = node_request,
 };
 
-/* Returns whether the packet may be passed to the core. If the packet offers a delta while some applied rows are not
- * durable yet, requests a flush and returns false; the leader repeats its offer. A delta builds on the rows of this
- * replica, so a crash must not lose these rows and keep the delta. */
-static bool may_begin(struct group *group, const struct raft_packet *packet)
-{
-    bool is_delta = packet->kind == RAFT_INSTALL && packet->install.kind == RAFT_DELTA;
-    if (!is_delta)
-        return true;
-    /* A replica that is installing has no such rows, and one that is quarantined refuses every delta. */
-    if (group->state == REPLICA_INSTALLING || group_is_quarantined(group))
-        return true;
-    bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
-    if (!is_applying && group->applied == group->durable_applied)
-        return true;
-    flush_want(group->node);
-    return false;
-}
-
 void node_receive(struct node *node, const struct raft_packet *packet)
 {
     ASSERT_THREAD(&node->loop);
@@ -52,7 +34,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
         return;
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
-    if (!members_accept(group, packet) || !may_begin(group, packet))
+    if (!members_accept(group, packet))
         return; /* as if the packet were lost */
     /* Drop entries while too many payloads wait for a slow disk. Each leader limits only the entries in flight for
      * its own slot, so this node must limit the sum. */

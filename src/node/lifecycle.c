@@ -138,7 +138,6 @@ static void groups_new(struct node *node)
         group_init(&node->groups[i], node, i);
     list_init(&node->dirty);
     list_init(&node->touched);
-    list_init(&node->undurable);
     list_init(&node->commits_due);
 }
 
@@ -168,7 +167,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     calls_new(node, node_call_table);
     node->catchup = catchup_new(node->groups_count, digest_note_install);
     node->checks = checks_new(node->groups_count);
-    node->upkeep = upkeep_new(node->groups_count, node->now_ms);
+    node->upkeep = upkeep_new(node->groups_count);
     node->purge = purge_new(node->groups_count);
     node->delete_jobs = delete_jobs_new(node->groups_count);
     node->proofs = proofs_new(node->groups_count);

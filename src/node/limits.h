@@ -88,8 +88,6 @@ enum {
     NODE_DAMAGED_COPY_MS = 600000,       /* a node with a damaged SST file requests a slot's copy at most this often */
 
     /* upkeep and jobs */
-    /* rows of applied entries are flushed to disk within this time. Until then, a restart rebuilds them from the log */
-    NODE_FLUSH_MS = 600 * 1000,
     NODE_LOG_SAMPLES_MAX = 64, /* (index, time, size) samples per group, to decide how much of its Raft log to keep */
     NODE_COMPACT_MIN_ENTRIES = 1024,    /* the log is compacted only if this many entries can be removed */
     NODE_COMPACT_MAX_ENTRIES = 200000,  /* most log entries that one compaction removes */

@@ -118,7 +118,7 @@ struct node_slot {
     node_id leader;
     uint8_t role; /* enum raft_role */
     raft_term term;
-    raft_index commit_index, applied_index, durable_applied_index, first_index, last_index;
+    raft_index commit_index, applied_index, first_index, last_index;
     uint64_t log_count, log_bytes;
     bool has_counts;           /* the store could be read, so the next fields up to digest are valid */
     uint64_t delete_log_floor; /* records of deletes up to this log index were removed */
@@ -205,7 +205,7 @@ struct node_admin_item {
     uint8_t checked;       /* CHECK: enum node_checked */
     struct hash128 digest; /* CHECK: computed from the rows; if they are damaged, the stored digest */
     /* Why the member did not complete its part; "": it did. COMPACT: node_down, no_answer, transfer,
-     * not_durably_applied, installing, nothing_to_do. REPLICAS: node_down, no_answer, installing, or what a running
+     * installing, nothing_to_do. REPLICAS: node_down, no_answer, installing, or what a running
      * purge waits for. CHECK: why the member is not ok */
     char skipped_reason[64];
 };

@@ -3,7 +3,7 @@
  * of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most once, as a
  * CALL_ADMIN request, and does not depend on the leader of any slot.
  *
- * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a column family, or the
+ * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or the
  * kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
 #include <stdio.h>
 

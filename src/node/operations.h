@@ -40,7 +40,7 @@ struct node_job_item {
     node_id node;       /* 0: the whole slot */
     const char *result; /* static string: "ok", "diverged", "unchecked" ... */
     char reason[96];    /* may be "" */
-    /* COMPACTION: the column family, a static string; slot and node are 0 */
+    /* COMPACTION: the family of rows, a static string; slot and node are 0 */
     const char *family;
     uint64_t before_bytes, after_bytes;
 };
@@ -64,7 +64,7 @@ struct node_job {
  *         ERR_CONFLICT   a check is queued or running
  *         ERR_BUSY (too many jobs), ERR_DRAINING */
 MUST_USE enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct why *why);
-/* Starts to rewrite the files of one column family of this node's store, or of all (NULL), so that deleted data no
+/* Starts to rewrite the files of one family of this node's store, or of all (NULL), so that deleted data no
  * longer takes space. The job's items have "ok" for each family, with its size before and after. A cancelled job
  * ends after the current family.
  * Errors: ERR_BAD_PARAMETER  there is no such family
@@ -89,7 +89,7 @@ MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why
 enum node_job_ask {
     NODE_JOB_ASK_GET,         /* text: id of the job. Decode the answer with node_job_answer_decode */
     NODE_JOB_ASK_CANCEL,      /* text and answer as for GET */
-    NODE_JOB_ASK_COMPACT,     /* text: a column family, "": all. Answer: id of the new job */
+    NODE_JOB_ASK_COMPACT,     /* text: a family of rows, "": all. Answer: id of the new job */
     NODE_JOB_ASK_ATTEST,      /* text: id of a delete or a delete job. Decode the answer with node_attested_decode */
     NODE_JOB_ASK_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
     NODE_JOB_ASK_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */

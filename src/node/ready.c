@@ -364,7 +364,7 @@ static void ready_take(struct group *group)
     node->tail_bytes += group->tail.bytes - tail_bytes;
     ready_note_commit(group);
     assert(group->base.index <= group->last.index);
-    assert(group->durable_applied <= group->applied && group->applied <= group->applying);
+    assert(group->applied <= group->applying);
     assert((group->role == RAFT_LEADER) == (group->leader == node->options.id));
     group_touch(group);
 }

@@ -174,7 +174,6 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->term = status.term;
     view->commit_index = status.commit;
     view->applied_index = group->applied;
-    view->durable_applied_index = group->durable_applied;
     view->first_index = group->base.index + 1;
     view->last_index = status.last.index;
     view->log_count = status.last.index - group->base.index;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the replica of a slot in the data directory of a stopped node, as if it were a backup.
  *
- * The rows on disk can be minutes older than the Raft log, and the directory must not change. So the rows are copied to
+ * The rows on disk can be older than the Raft log, and the directory must not change. So the rows are copied to
  * a scratch store, and the log is applied there. */
 #include "restore/replica.h"
 

@@ -96,7 +96,7 @@ static enum err restart_merge(struct slot_fill *slot, struct why *why)
     struct store *store = slot->fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
     store_remove_slot_state(batch, slot->slot);
-    enum err err = store_write_applied(store, batch, why);
+    enum err err = store_write(store, batch, false, why);
     store_batch_free(batch);
     store_purge_add_slot(&slot->fill->discarded, slot->slot);
     msg_merge_free(slot->merge);

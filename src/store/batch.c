@@ -135,18 +135,25 @@ static void take_applied(struct store *store, const struct store_batch *batch)
     mutex_unlock(&store->applied_lock);
 }
 
-static enum err write_rows(struct store *store, struct store_batch *batch, enum engine_write how, struct why *why)
+static enum err write_rows(struct store *store, struct store_batch *batch, bool sync, struct why *why)
 {
-    enum err err = store->engine->ops->write(store->engine, batch->rows, how, why);
+    enum err err = store->engine->ops->write(store->engine, batch->rows, sync, why);
     FAILPOINT("store.wrote");
     if (err != OK)
         return err;
+
     take_applied(store, batch);
     atomic_fetch_add(&store->writes, 1);
-    atomic_fetch_add(&store->synced_writes, how == ENGINE_SYNCED);
+    atomic_fetch_add(&store->synced_writes, sync);
     atomic_fetch_add(&store->written_bytes, batch->bytes);
+    atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
     count_tombstones(store, batch);
-    return OK;
+
+    /* The caller will rely on synced rows, so a later start must notice if they are gone. The promise file is absent
+     * only while store_open replaces a lost one. */
+    if (!sync || store->promise == NULL)
+        return OK;
+    return promise_write_synced_batch(store->promise, atomic_load(&store->engine->synced_batch), why);
 }
 
 enum err store_write(struct store *store, struct store_batch *batch, bool sync, struct why *why)
@@ -156,17 +163,9 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
     bool is_synced = sync || has_log;
     enum err err = OK;
     if (has_rows || sync)
-        err = write_rows(store, batch, is_synced ? ENGINE_SYNCED : ENGINE_LOGGED, why);
+        err = write_rows(store, batch, is_synced, why);
     if (err == OK && (has_log || sync))
         err = raftlog_write(store->log, &batch->log, sync, why);
-    store_batch_clear(batch);
-    return err;
-}
-
-enum err store_write_applied(struct store *store, struct store_batch *batch, struct why *why)
-{
-    assert(batch->store == store && !store->read_only && batch->log.count == 0);
-    enum err err = write_rows(store, batch, ENGINE_UNLOGGED, why);
     store_batch_clear(batch);
     return err;
 }

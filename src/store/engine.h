@@ -26,14 +26,9 @@ struct engine {
     /* Memory that the Raft log's index uses. It counts against the block cache, whose capacity is adjusted at each
      * flush. */
     atomic_uint_fast64_t index_bytes;
-};
-
-/* How durable a write is. A crash always keeps either the whole batch or none of it. */
-enum engine_write {
-    ENGINE_UNLOGGED, /* survives a crash if a later flush has ended, or a later unlogged write survives */
-    ENGINE_LOGGED,   /* as ENGINE_UNLOGGED, and also survives if a later synced write has ended */
-    ENGINE_SYNCED,   /* always survives a crash */
-    ENGINE_WRITES
+    /* The number of the last batch that was written with a sync since the database was opened. The engine numbers all
+     * batches of a database, from 1 on. */
+    atomic_uint_fast64_t synced_batch;
 };
 
 struct engine_ops {
@@ -51,8 +46,13 @@ struct engine_ops {
     /* Deletes the keys in [start, end). */
     void (*batch_delete_range)(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                struct bytes start, struct bytes end);
-    /* Writes the batch atomically, and leaves the batch unchanged. Errors: as store_write */
-    enum err (*write)(struct engine *engine, struct engine_batch *batch, enum engine_write how, struct why *why);
+    /* Writes the batch atomically; clear or free it afterwards. A power cut can lose only the last batches, and none up to
+     * the last one with `sync`. Errors: as store_write */
+    enum err (*write)(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why);
+    /* Reads the number of the last batch that the database has; 0: none. Call it while nothing is written.
+     * Errors: ERR_LOG_TOO_SHORT  the database lacks an earlier batch, or a part of one
+     *         ERR_DISK_FAILED */
+    enum err (*read_last_batch)(struct engine *engine, uint64_t *ret_number, struct why *why);
 
     struct engine_snapshot *(*snapshot_new)(struct engine *engine);
     void (*snapshot_free)(struct engine *engine, struct engine_snapshot *snapshot);
@@ -72,7 +72,7 @@ struct engine_ops {
     void (*iter_prev)(struct engine_iter *iter);
     enum err (*iter_close)(struct engine_iter *iter); /* frees the iterator; returns the error of any earlier move */
 
-    /* Writes the rows in memory to a table. With `wait`, all earlier writes are durable when the call returns.
+    /* Writes the rows in memory to tables. With `wait`, all earlier writes are durable when the call returns.
      * Errors: ERR_DISK_FULL  the table might not fit on the disk, so nothing was written */
     enum err (*flush)(struct engine *engine, bool wait, struct why *why);
     bool (*has_space)(struct engine *engine, uint64_t bytes); /* as store_has_space */

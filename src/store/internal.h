@@ -15,6 +15,8 @@
 /* The advice that ends each error message about lost acknowledged data. */
 #define STORE_RESYNC                                                                                                   \
     "empty the data directory and start again, but only if the other nodes serve; otherwise use 'lethed restore'"
+/* The beginning of each error message about a write-ahead log that is damaged, cut or missing. */
+#define STORE_LOST_WAL "the disk has lost a part of the write-ahead log (db/*.log): "
 
 enum {
     POINT_DELETES_MAX = 100, /* this many rows or more are removed with one range tombstone, not one by one */
@@ -35,11 +37,11 @@ struct store {
     struct row_applied *applied; /* owned; by slot; guarded by applied_lock */
 
     atomic_uint_fast64_t writes, synced_writes, written_bytes;
-    atomic_uint_fast64_t flushed_bytes; /* written_bytes when the last flush began */
-    uint64_t flush_bytes;               /* a flush is due after this many written bytes; see store_is_flush_due */
-    atomic_uint_fast32_t tombstones;    /* range tombstones written since the last flush */
-    atomic_bool is_compacting_over;     /* store_stop_compacting was called */
-    atomic_bool flush_failed;           /* the flush that too many range tombstones started has failed */
+    atomic_uint_fast64_t unflushed_bytes; /* written since the last flush began */
+    uint64_t flush_bytes;                 /* a flush is due after this many written bytes; see store_is_flush_due */
+    atomic_uint_fast32_t tombstones;      /* range tombstones written since the last flush */
+    atomic_bool is_compacting_over;       /* store_stop_compacting was called */
+    atomic_bool flush_failed;             /* the flush that too many range tombstones started has failed */
     atomic_int open_iters, open_snapshots;
 };
 
@@ -66,6 +68,9 @@ static inline const struct engine_snapshot *store_engine_snapshot(const struct s
 }
 
 char *store_path_in(const char *dir, const char *name); /* returns "dir/name"; the caller frees the result */
+/* Takes the lock that RocksDB holds while the database in the data directory is open for writing. Close *ret_fd to
+ * release it. Errors: ERR_LOCKED, ERR_NOT_FOUND (there is no lock file), and as file_open */
+MUST_USE enum err store_lock(const char *dir, int *ret_fd, struct why *why);
 /* Adds a row to the batch. Its value is batch->value, which the caller has filled with a record_*_encode function. */
 void store_batch_put(struct store_batch *batch, enum store_family family, const struct store_key *key);
 void store_batch_remove(struct store_batch *batch, enum store_family family, const struct store_key *key);
@@ -99,6 +104,10 @@ struct promise_cover {
 struct promise_cover promise_get_cover(const struct promise *promise);
 /* Writes the cover to the file, without a sync. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
+/* Returns the number of a batch of rows that is known to have been synced (engine.h); 0: none is known. */
+uint64_t promise_get_synced_batch(struct promise *promise);
+/* Raises that number in the file. The next promise_sync makes it durable. */
+MUST_USE enum err promise_write_synced_batch(struct promise *promise, uint64_t number, struct why *why);
 bool promise_is_empty(const struct promise *promise); /* whether no slot has promised anything */
 void promise_close(struct promise *promise);          /* NULL is allowed */
 

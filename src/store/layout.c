@@ -67,6 +67,22 @@ void key_boot(struct store_key *ret)
     add_text(ret, "boot");
 }
 
+void key_batch_marker(struct store_key *ret, uint64_t number)
+{
+    ret->len = 0;
+    add_text(ret, "batch");
+    add_be64(ret, number);
+}
+
+bool key_batch_marker_parse(struct bytes key, uint64_t *ret_number)
+{
+    struct bytes prefix = bytes_of_string("batch");
+    struct reader reader = reader_of(key);
+    bool has_prefix = bytes_is_equal(reader_bytes(&reader, prefix.len), prefix);
+    *ret_number = reader_be64(&reader);
+    return has_prefix && reader_is_done(&reader);
+}
+
 void key_peer(struct store_key *ret, uint64_t node_id)
 {
     assert(node_id > 0 && node_id <= UINT16_MAX);

@@ -26,6 +26,8 @@ static inline struct bytes key_bytes(const struct store_key *key)
  * Keys of STORE_DEFAULT. */
 void key_identity(struct store_key *ret);
 void key_boot(struct store_key *ret);
+void key_batch_marker(struct store_key *ret, uint64_t number); /* see rocks_wal.c */
+bool key_batch_marker_parse(struct bytes key, uint64_t *ret_number);
 void key_peer(struct store_key *ret, uint64_t node_id);
 
 /* Keys of STORE_SLOTS. */

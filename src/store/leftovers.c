@@ -2,7 +2,6 @@
 /* Frees disk space before a start, by deleting the unfinished tables of interrupted flushes and compactions. It
  * writes nothing, so it works on a full disk. RocksDB would delete these tables too, but only after opening the
  * database for writing, which needs free space. */
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -55,16 +54,11 @@ static enum err remove_all(const char *dir, struct why *why)
 
 enum err store_remove_leftovers(const char *dir, struct why *why)
 {
-    /* RocksDB locks this file while the database is open for writing. */
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-    char *path = store_path_in(dir, "db/LOCK");
-    int fd = -1;
-    enum err err = file_open(path, O_RDWR, 0, &fd, why);
-    free(path);
+    int fd;
+    enum err err = store_lock(dir, &fd, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    err = fcntl(fd, F_SETLK, &lock) == 0 ? remove_all(dir, why)
-                                         : why_set(why, ERR_LOCKED, "another process uses '%s': stop it first", dir);
+    err = remove_all(dir, why);
     (void)close(fd);
     return err;
 }

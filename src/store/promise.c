@@ -2,7 +2,8 @@
 /* The promise file detects that the disk has lost acknowledged data. A log can lose its end unnoticed, because its
  * checksums cannot distinguish a lost end from a normal one. A node that has lost acknowledged entries or its vote
  * would violate Raft. So this separate file stores each slot's "promise": the term, the vote and the highest
- * acknowledged position. Each start compares the log with the promises.
+ * acknowledged position. Each start compares the log with the promises. For the same reason, the file has the number of
+ * the last batch of rows that was synced to RocksDB's write-ahead log.
  *
  * The file has a header, and one page for every 16 slots. A page has three places in the file. Each place holds one
  * numbered version of the page, called a record. A write always goes to the place that has neither the newest nor
@@ -12,6 +13,7 @@
  *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 incarnation,
  *                       le32 CRC32C of everything before it, zeros
  *   cover, at 3072: le64 boot id, le64 log position, u8 was behind, le32 CRC32C as below (struct promise_cover)
+ *   synced batch, at 3584: le64 number, le32 CRC32C as below
  *   place, 1024 bytes, at 4096 + (page * 3 + place) * 1024:
  *                       le32 magic, le32 page, le64 number, 16 x (le64 term, vote, last index, last
  *                       term), le32 CRC32C of the incarnation and everything before it, zeros
@@ -28,6 +30,7 @@
 #include "sys/failpoint.h"
 
 enum { HEAD_BYTES = 4096, COVER_AT = 3072, COVER_BYTES = 17, PLACE_BYTES = 1024, PLACES = 3, FILE_VERSION = 1 };
+enum { SYNCED_BATCH_AT = 3584, SYNCED_BATCH_BYTES = 8 };
 enum { RECORD_USED_BYTES = 16 + PAGE_SLOTS * 32 + 4 };
 #define HEAD_MAGIC "LETHEPRM"
 #define RECORD_MAGIC 0x4d4f5250u
@@ -48,6 +51,7 @@ struct promise {
     struct page *pages;       /* owned */
     bool is_dirty, is_unsynced;
     struct promise_cover cover;
+    uint64_t synced_batch;
     struct buf record;
 };
 
@@ -222,6 +226,39 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
     return err;
 }
 
+/* Returns 0 if the number was never written, or a power cut has torn it. */
+static uint64_t decode_synced_batch(struct bytes file, uint64_t incarnation)
+{
+    struct reader reader = reader_of(bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES + 4));
+    uint64_t number = reader_le64(&reader);
+    uint32_t crc = record_crc(incarnation, bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES));
+    return reader_le32(&reader) == crc ? number : 0;
+}
+
+uint64_t promise_get_synced_batch(struct promise *promise)
+{
+    mutex_lock(&promise->lock);
+    uint64_t number = promise->synced_batch;
+    mutex_unlock(&promise->lock);
+    return number;
+}
+
+enum err promise_write_synced_batch(struct promise *promise, uint64_t number, struct why *why)
+{
+    struct engine *engine = promise->engine;
+    struct buf *record = &promise->record;
+    mutex_lock(&promise->lock);
+    promise->synced_batch = MAX(number, promise->synced_batch); /* another thread may have synced a later batch */
+    promise->is_unsynced = true;
+
+    buf_clear(record);
+    buf_put_le64(record, promise->synced_batch);
+    buf_put_le32(record, record_crc(promise->incarnation, buf_bytes(record)));
+    enum err err = engine->ops->write_promise(engine, buf_bytes(record), SYNCED_BATCH_AT, why);
+    mutex_unlock(&promise->lock);
+    return err;
+}
+
 static void set_up(struct promise *promise, const struct promise_head *head)
 {
     promise->incarnation = head->incarnation;
@@ -247,6 +284,7 @@ static enum err load(struct promise *promise, const struct store_identity *ident
     if (err == OK) {
         set_up(promise, &head);
         promise->cover = decode_cover(buf_bytes(&file), head.incarnation);
+        promise->synced_batch = decode_synced_batch(buf_bytes(&file), head.incarnation);
     }
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++)
         err = load_page(promise, buf_bytes(&file), i, why);

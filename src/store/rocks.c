@@ -4,6 +4,9 @@
  * (ERR_LOG_TOO_SHORT: the node needs a new copy of the data). In a read it is ERR_CORRUPT. After any error of a
  * write the result is unknown (ERR_DISK_FAILED), because the data may be there after the next open.
  *
+ * The delete log is the column family `delete_log`, and all other rows are in `default`. Every batch goes through the
+ * write-ahead log, which makes it atomic across both (rocks_wal.c).
+ *
  * These features must not be used: DeleteFilesInRange (deleted keys can return), WriteBatchWithIndex (ignores range
  * deletes), merge, ingestion, insert hints. */
 #include <fcntl.h>
@@ -102,6 +105,11 @@ static const char *chars(const struct rocks_key *key)
     return (const char *)key->data;
 }
 
+static rocksdb_column_family_handle_t *handle_of(struct engine *engine, enum store_family family)
+{
+    return rocks_of(engine)->handles[rocks_column_family_of(family)];
+}
+
 /* ---- errors ------------------------------------------------------------------------------------- */
 static bool is_corruption(const char *error)
 {
@@ -168,7 +176,9 @@ static enum err open_error(char *error, const char *path, struct why *why)
                       "'%s' has column families that this version does not know: run the version "
                       "that wrote it",
                       path);
-    else if (is_corruption(error))
+    else if (strstr(error, "SST file is ahead of WALs") != NULL)
+        err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "it ends before the tables do; " STORE_RESYNC);
+    else if (is_corruption(error) || strstr(error, "Column family not found") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
     else
         err = why_set(why, ERR_DISK_FAILED, "%s", error);
@@ -202,31 +212,29 @@ static void rocks_batch_put(struct engine *engine, struct engine_batch *batch, e
                             struct bytes key, struct bytes value)
 {
     struct rocks_key at;
-    (void)engine;
     rocks_key(&at, family, key);
-    rocksdb_writebatch_put(rows_of(batch), chars(&at), at.len, text(value), value.len);
+    rocksdb_writebatch_put_cf(rows_of(batch), handle_of(engine, family), chars(&at), at.len, text(value), value.len);
 }
 
 static void rocks_batch_delete(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                struct bytes key)
 {
     struct rocks_key at;
-    (void)engine;
     rocks_key(&at, family, key);
-    rocksdb_writebatch_delete(rows_of(batch), chars(&at), at.len);
+    rocksdb_writebatch_delete_cf(rows_of(batch), handle_of(engine, family), chars(&at), at.len);
 }
 
 static void rocks_batch_delete_range(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                      struct bytes start, struct bytes end)
 {
     struct rocks_key from, to;
-    (void)engine;
     rocks_key(&from, family, start);
     rocks_key(&to, family, end);
-    rocksdb_writebatch_delete_range(rows_of(batch), chars(&from), from.len, chars(&to), to.len);
+    rocksdb_writebatch_delete_range_cf(rows_of(batch), handle_of(engine, family), chars(&from), from.len, chars(&to),
+                                       to.len);
 }
 
-static enum err rocks_write(struct engine *engine, struct engine_batch *batch, enum engine_write how, struct why *why)
+static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     char *error = NULL;
@@ -234,7 +242,16 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, e
     count_nothing();
     (void)rocksdb_writebatch_data(rows_of(batch), &bytes);
     atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
-    rocksdb_write(rocks->db, rocks->writes[how], rows_of(batch), &error);
+
+    mutex_lock(&rocks->write_lock);
+    uint64_t number = ++rocks->last_batch;
+    rocks_mark_batch(rocks, rows_of(batch), number);
+    rocksdb_writeoptions_set_sync(rocks->write_options, sync);
+    rocksdb_write(rocks->db, rocks->write_options, rows_of(batch), &error);
+    if (error == NULL && sync)
+        atomic_store(&engine->synced_batch, number);
+    mutex_unlock(&rocks->write_lock);
+
     return error == NULL ? OK : write_error(rocks, error, why);
 }
 
@@ -297,8 +314,8 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     rocks_key(&at, family, key);
     struct sample sample = sample_begin(true);
     engine_begin_read();
-    rocksdb_pinnableslice_t *found =
-        rocksdb_get_pinned(rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
+    rocksdb_pinnableslice_t *found = rocksdb_get_pinned_cf(rocks->db, own != NULL ? own : rocks->newest,
+                                                           handle_of(engine, family), chars(&at), at.len, &error);
     sample_end(rocks, sample);
     engine_note_read();
     rocks_time_reads();
@@ -345,11 +362,11 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);
     it->options = iter_options_new(it, snapshot, is_scan);
-    it->rows = rocksdb_create_iterator(rocks->db, it->options);
+    it->rows = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
     it->cache_probe = NULL;
     if (rocks_avoids_files(rocks)) {
         it->cache_probe_options = only_cached(iter_options_new(it, snapshot, is_scan));
-        it->cache_probe = rocksdb_create_iterator(rocks->db, it->cache_probe_options);
+        it->cache_probe = rocksdb_create_iterator_cf(rocks->db, it->cache_probe_options, handle_of(engine, family));
     }
     return &it->iter;
 }
@@ -487,32 +504,54 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 static void size_cache(struct rocks *rocks)
 {
     uint64_t outside =
-        rocks_property(rocks, "rocksdb.estimate-table-readers-mem") + atomic_load(&rocks->engine.index_bytes);
+        rocks_property_sum(rocks, "rocksdb.estimate-table-readers-mem") + atomic_load(&rocks->engine.index_bytes);
     rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(outside, rocks->cache_bytes / 2));
+}
+
+static enum err flush_column_family(struct rocks *rocks, enum rocks_column_family cf, bool wait, struct why *why)
+{
+    char *error = NULL;
+    rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
+    rocksdb_flushoptions_set_wait(options, wait);
+    rocksdb_flush_cf(rocks->db, options, rocks->handles[cf], &error);
+    rocksdb_flushoptions_destroy(options);
+    return error == NULL ? OK : write_error(rocks, error, why);
 }
 
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 {
-    char *error = NULL;
-    if (!rocks_may_flush(rocks_of(engine)))
+    struct rocks *rocks = rocks_of(engine);
+    if (!rocks_may_flush(rocks))
         return rocks_no_space(why);
-    rocks_switch_compactions(rocks_of(engine)); /* the new table can trigger a compaction, so recheck the free space */
-    rocks_levels_follow_writes(rocks_of(engine));
-    size_cache(rocks_of(engine));
-    rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
-    rocksdb_flushoptions_set_wait(options, wait);
+
+    rocks_switch_compactions(rocks); /* a new table can trigger a compaction, so recheck the free space */
+    rocks_levels_follow_writes(rocks);
+    size_cache(rocks);
+
+    /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because it
+     * is quick, so few batches come between the two flushes. */
     FAILPOINT("store.flush");
-    rocksdb_flush(rocks_of(engine)->db, options, &error);
-    rocksdb_flushoptions_destroy(options);
-    return error == NULL ? OK : write_error(rocks_of(engine), error, why);
+    enum err err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
+    FAILPOINT("store.half_flushed");
+    return err == OK ? flush_column_family(rocks, ROCKS_DEFAULT, wait, why) : err;
+}
+
+uint64_t rocks_property_of(struct rocks *rocks, enum rocks_column_family cf, const char *name)
+{
+    uint64_t value = 0;
+    if (rocksdb_property_int_cf(rocks->db, rocks->handles[cf], name, &value) != 0)
+        return 0; /* an unavailable property is not an error */
+    return value;
 }
 
 uint64_t rocks_property(struct rocks *rocks, const char *name)
 {
-    uint64_t value = 0;
-    if (rocksdb_property_int(rocks->db, name, &value) != 0)
-        return 0; /* an unavailable property is not an error */
-    return value;
+    return rocks_property_of(rocks, ROCKS_DEFAULT, name);
+}
+
+uint64_t rocks_property_sum(struct rocks *rocks, const char *name)
+{
+    return rocks_property_of(rocks, ROCKS_DEFAULT, name) + rocks_property_of(rocks, ROCKS_DELETE_LOG, name);
 }
 
 uint64_t rocks_background_errors(struct rocks *rocks)
@@ -523,6 +562,11 @@ uint64_t rocks_background_errors(struct rocks *rocks)
 uint64_t rocks_table_number(const char *name)
 {
     return strtoull(name + 1, NULL, 10);
+}
+
+bool rocks_table_is_in(const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf)
+{
+    return strcmp(rocksdb_livefiles_column_family_name(files, i), rocks_column_family_names[cf]) == 0;
 }
 
 struct bytes rocks_table_first_key(const rocksdb_livefiles_t *files, int i)
@@ -546,12 +590,12 @@ static void family_keys(enum store_family family, struct rocks_key *ret_start, s
     rocks_key(ret_end, family + 1, BYTES_NONE);
 }
 
-uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end)
+uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end)
 {
     const char *const from = text(start), *const to = text(end);
     uint64_t bytes = 0;
     char *error = NULL;
-    rocksdb_approximate_sizes(rocks->db, 1, &from, &start.len, &to, &end.len, &bytes, &error);
+    rocksdb_approximate_sizes_cf(rocks->db, rocks->handles[cf], 1, &from, &start.len, &to, &end.len, &bytes, &error);
     rocksdb_free(error); /* after an error the estimate stays 0, meaning unknown */
     return bytes;
 }
@@ -560,7 +604,8 @@ static uint64_t rocks_family_bytes(struct engine *engine, enum store_family fami
 {
     struct rocks_key start, end;
     family_keys(family, &start, &end);
-    return rocks_bytes_between(rocks_of(engine), bytes_of(start.data, start.len), bytes_of(end.data, end.len));
+    return rocks_bytes_between(rocks_of(engine), rocks_column_family_of(family), bytes_of(start.data, start.len),
+                               bytes_of(end.data, end.len));
 }
 
 /* ---- damage ------------------------------------------------------------------------------------ */
@@ -588,7 +633,8 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     if (err != OK)
         return err;
     family_keys(family, &start, &end);
-    err = rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), why);
+    err = rocks_compact_keys(rocks, rocks_column_family_of(family), bytes_of(start.data, start.len),
+                             bytes_of(end.data, end.len), why);
     if (rocks_background_errors(rocks) > before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;
@@ -598,28 +644,6 @@ static void rocks_stop_compacting(struct engine *engine)
 {
     atomic_store(&rocks_of(engine)->is_compacting_over, true);
     rocksdb_disable_manual_compaction(rocks_of(engine)->db);
-}
-
-static uint64_t log_file_bytes(const char *path)
-{
-    struct file_names names = {0};
-    uint64_t sum = 0;
-    if (file_list(path, &names, NULL) != OK)
-        return 0;
-    for (size_t i = 0; i < names.count; i++) {
-        size_t len = strlen(names.items[i]);
-        if (len < 4 || strcmp(names.items[i] + len - 4, ".log") != 0)
-            continue;
-        struct buf file = BUF_INIT;
-        uint64_t bytes;
-        buf_printf(&file, "%s/%s", path, names.items[i]);
-        /* the file may have been removed meanwhile */
-        if (file_size(buf_string(&file), &bytes, NULL) == OK)
-            sum += bytes;
-        buf_done(&file);
-    }
-    file_names_done(&names);
-    return sum;
 }
 
 /* Sets the size of the cache to 0 for a moment, which removes all blocks that are not in use. */
@@ -633,12 +657,12 @@ static void rocks_forget_cached(struct engine *engine)
 static void rocks_stats(struct engine *engine, struct store_stats *ret)
 {
     struct rocks *rocks = rocks_of(engine);
-    ret->memtable_bytes = rocks_property(rocks, "rocksdb.cur-size-all-mem-tables");
-    ret->table_readers_bytes = rocks_property(rocks, "rocksdb.estimate-table-readers-mem");
-    ret->live_sst_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
-    ret->pending_compaction_bytes = rocks_property(rocks, "rocksdb.estimate-pending-compaction-bytes");
-    ret->estimated_keys = rocks_property(rocks, "rocksdb.estimate-num-keys");
-    ret->immutable_memtables = rocks_property(rocks, "rocksdb.num-immutable-mem-table");
+    ret->memtable_bytes = rocks_property_sum(rocks, "rocksdb.cur-size-all-mem-tables");
+    ret->table_readers_bytes = rocks_property_sum(rocks, "rocksdb.estimate-table-readers-mem");
+    ret->live_sst_bytes = rocks_property_sum(rocks, "rocksdb.live-sst-files-size");
+    ret->pending_compaction_bytes = rocks_property_sum(rocks, "rocksdb.estimate-pending-compaction-bytes");
+    ret->estimated_keys = rocks_property_sum(rocks, "rocksdb.estimate-num-keys");
+    ret->immutable_memtables = rocks_property_sum(rocks, "rocksdb.num-immutable-mem-table");
     ret->running_compactions = rocks_property(rocks, "rocksdb.num-running-compactions");
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
@@ -648,7 +672,7 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->block_cache_limit_bytes = rocks->cache_bytes;
     ret->block_hits = atomic_load(&rocks->block_hits);
     ret->block_misses = atomic_load(&rocks->block_misses);
-    ret->wal_bytes = log_file_bytes(rocks->path);
+    ret->wal_bytes = rocks_wal_bytes(rocks);
     struct file_disk disk;
     if (file_disk_of(rocks->dir, &disk, NULL) == OK) {
         ret->disk_free_bytes = disk.free_bytes;
@@ -714,8 +738,14 @@ static bool rocks_has_database(struct engine *engine)
 static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
 {
     char *error = NULL;
-    rocks->db = read_only ? rocksdb_open_for_read_only(rocks->options.db, rocks->path, 0, &error)
-                          : rocksdb_open(rocks->options.db, rocks->path, &error);
+    const rocksdb_options_t *const *of_each = (const rocksdb_options_t *const *)rocks->options.column_families;
+    if (read_only)
+        rocks->db =
+            rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
+                                                       rocks_column_family_names, of_each, rocks->handles, 0, &error);
+    else
+        rocks->db = rocksdb_open_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
+                                                 rocks_column_family_names, of_each, rocks->handles, &error);
     if (error == NULL)
         return OK;
     rocks->db = NULL;
@@ -735,36 +765,48 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     free(mark);
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
+    if (err == OK && !create && !options->read_only)
+        err = rocks_prepare_recovery(rocks, why);
     if (err != OK)
         return err;
+
+    /* A crash can interrupt the creation of a database before it has its second column family. The promise file is
+     * created after that, and from then on a missing column family is lost data. */
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
+    rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
     err = open_db(rocks, options->read_only, why);
     if (err != OK)
         return err;
+
     size_cache(rocks);
     rocks_levels_init(rocks);
-    for (int i = 0; i < ENGINE_WRITES; i++)
-        rocks->writes[i] = rocksdb_writeoptions_create();
-    rocksdb_writeoptions_disable_WAL(rocks->writes[ENGINE_UNLOGGED], 1);
-    rocksdb_writeoptions_set_sync(rocks->writes[ENGINE_SYNCED], 1);
     rocks->newest = read_options_new(NULL);
-    return options->read_only ? OK : rocks_space_start(rocks, why);
+    if (options->read_only)
+        return OK;
+
+    rocks->write_options = rocksdb_writeoptions_create();
+    err = rocks_read_last_batch(engine, &rocks->last_batch, why);
+    return err == OK ? rocks_space_start(rocks, why) : err;
 }
 
 static void rocks_close(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
     rocks_space_stop(&rocks->space);
-    if (rocks->db != NULL)
+    if (rocks->db != NULL) {
+        for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+            rocksdb_column_family_handle_destroy(rocks->handles[cf]);
         rocksdb_close(rocks->db);
-    for (int i = 0; i < ENGINE_WRITES; i++)
-        if (rocks->writes[i] != NULL)
-            rocksdb_writeoptions_destroy(rocks->writes[i]);
+    }
+
+    if (rocks->write_options != NULL)
+        rocksdb_writeoptions_destroy(rocks->write_options);
     if (rocks->newest != NULL)
         rocksdb_readoptions_destroy(rocks->newest);
     rocks_options_done(&rocks->options);
     close_promise(rocks);
     mutex_done(&rocks->damage_lock);
+    mutex_done(&rocks->write_lock);
     free(rocks->promise);
     free(rocks->path);
     free(rocks->dir);
@@ -782,6 +824,7 @@ static const struct engine_ops rocks_ops = {
     .batch_delete = rocks_batch_delete,
     .batch_delete_range = rocks_batch_delete_range,
     .write = rocks_write,
+    .read_last_batch = rocks_read_last_batch,
     .snapshot_new = rocks_snapshot_new,
     .snapshot_free = rocks_snapshot_free,
     .get = rocks_get,
@@ -818,6 +861,7 @@ struct engine *rocks_new(const char *dir)
     rocks->promise = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
     mutex_init(&rocks->damage_lock);
+    mutex_init(&rocks->write_lock);
     rocks_space_init(&rocks->space);
     rocks->engine = (struct engine){.ops = &rocks_ops, .name = rocks->dir};
     return &rocks->engine;

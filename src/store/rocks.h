@@ -17,16 +17,19 @@ struct rocks_space {
     /* Guarded by `lock`. must_end: the thread must exit. is_watching: a manual compaction is running, which the thread
      * aborts if space runs out. has_stopped: the thread has aborted that compaction. */
     bool must_end, is_watching, has_stopped;
-    struct mutex switching; /* if both mutexes are needed, take `lock` first */
-    bool compacts;          /* automatic compactions are on; guarded by `switching` */
+    struct mutex switching;               /* if both mutexes are needed, take `lock` first */
+    bool compacts[ROCKS_COLUMN_FAMILIES]; /* automatic compactions are on; guarded by `switching` */
 };
 
 struct rocks {
     struct engine engine;
     struct rocks_options options;
     rocksdb_t *db;
-    rocksdb_writeoptions_t *writes[ENGINE_WRITES]; /* owned */
-    rocksdb_readoptions_t *newest;                 /* for reads without a snapshot */
+    rocksdb_column_family_handle_t *handles[ROCKS_COLUMN_FAMILIES]; /* owned */
+    struct mutex write_lock; /* held during a write, so that batches are written in the order of their numbers */
+    uint64_t last_batch;     /* the number of the last batch; guarded by write_lock */
+    rocksdb_writeoptions_t *write_options; /* owned; guarded by write_lock */
+    rocksdb_readoptions_t *newest;         /* for reads without a snapshot */
     uint64_t cache_bytes;
     atomic_uint_fast64_t block_hits, block_misses;
     char *dir, *path; /* owned; path of the database */
@@ -53,22 +56,36 @@ static inline struct rocks *rocks_of(struct engine *engine)
     return CONTAINER_OF(engine, struct rocks, engine);
 }
 
-/* A key as RocksDB stores it: one byte for the enum store_family, then the key. All families share one RocksDB
- * column family. With several, a crash could leave half of a batch that was written without the write-ahead log. */
+static inline enum rocks_column_family rocks_column_family_of(enum store_family family)
+{
+    return family == STORE_DELETE_LOG ? ROCKS_DELETE_LOG : ROCKS_DEFAULT;
+}
+
+/* Returns the column family that has the keys of a range. */
+static inline enum rocks_column_family rocks_column_family_of_range(const struct store_purge_range *range)
+{
+    return rocks_column_family_of(range->start.data[0]);
+}
+
+/* A key as RocksDB stores it, in either column family: one byte for the enum store_family, then the key. */
 struct rocks_key {
     size_t len;
     uint8_t data[1 + KEY_MAX_BYTES];
 };
 void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key);
 
-/* Returns the value of an integer property of RocksDB, or 0 if the property is unavailable. */
+/* Return an integer property of RocksDB, or 0 if it is unavailable: a property of the database, one of a column family,
+ * or the sum over both column families. */
 uint64_t rocks_property(struct rocks *rocks, const char *name);
+uint64_t rocks_property_of(struct rocks *rocks, enum rocks_column_family cf, const char *name);
+uint64_t rocks_property_sum(struct rocks *rocks, const char *name);
+bool rocks_table_is_in(const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf);
 uint64_t rocks_background_errors(struct rocks *rocks);                       /* counts failed flushes and compactions */
 uint64_t rocks_table_number(const char *name);                               /* returns 123 for "/000123.sst" */
 struct bytes rocks_table_first_key(const rocksdb_livefiles_t *files, int i); /* borrowed from `files` */
 struct bytes rocks_table_last_key(const rocksdb_livefiles_t *files, int i);
 /* Estimates how many bytes the keys in [start, end) occupy in tables. */
-uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end);
+uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end);
 /* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
 /* Records that a table is damaged, and returns ERR_CORRUPT. */
@@ -78,13 +95,21 @@ rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snap
 enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
+/* rocks_wal.c. Adds the markers to a batch that show which batches a column family has. Numbers begin at 1. */
+void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t number);
+MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why); /* engine.h */
+uint64_t rocks_wal_bytes(const struct rocks *rocks); /* the size of all files of the write-ahead log; 0: unknown */
+/* Lets an existing database open on a nearly full disk. Call it before the database is opened for writing. */
+MUST_USE enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why);
+
 /* rocks_space.c. The database is opened without compactions; rocks_space_start switches them on. */
 void rocks_space_init(struct rocks_space *space);
 MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
 void rocks_space_stop(struct rocks_space *space); /* before the database is closed */
-/* Changes options of the open database. Returns false and changes nothing if the disk is too full for that. The caller
+/* Changes options of a column family. Returns false and changes nothing if the disk is too full for that. The caller
  * holds space.switching. */
-bool rocks_set_options(struct rocks *rocks, size_t count, const char *const *names, const char *const *values);
+bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
+                       const char *const *values);
 /* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
 void rocks_switch_compactions(struct rocks *rocks);
 /* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
@@ -92,14 +117,15 @@ bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
 enum err rocks_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
 /* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), and a flush. */
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
-/* Returns whether the disk has space for a flush. A flush may use the reserve, because it lets the Raft log shrink. */
+/* Returns whether the disk has space for a flush. A flush may use the reserve, because it frees the write-ahead log. */
 bool rocks_may_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
 MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
 /* Compacts the tables with keys from start to end, both included. It may leave some garbage. Thread: one at a time.
  * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
-MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
+MUST_USE enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, struct bytes start,
+                                     struct bytes end, struct why *why);
 
 /* rocks_garbage.c. The keys from `first` to `last`, both included. */
 struct rocks_span {

@@ -60,6 +60,8 @@ static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint
 
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
+    if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
+        return OK;
     search->table_first = rocks_table_first_key(files, i);
     search->table_last = rocks_table_last_key(files, i);
     if (bytes_compare(search->table_last, search->range->start) < 0 ||
@@ -141,7 +143,8 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* or it would pass keys without counting them */
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
-    rocksdb_iterator_t *rows = rocksdb_create_iterator(search->rocks->db, options);
+    rocksdb_column_family_handle_t *handle = search->rocks->handles[rocks_column_family_of_range(range)];
+    rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(search->rocks->db, options, handle);
     rocksdb_perfcontext_t *counters = rocksdb_perfcontext_create();
     rocksdb_set_perf_level(ROCKS_PERF_COUNT);
     scan_rows(search, rows, counters);

@@ -8,7 +8,8 @@
  *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
  *                table overlaps little of the next level. A bulk load would write twice as much with these sizes.
  *
- * The sizes for purges are in use while purges follow each other with few writes between them. */
+ * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
+ * the column family `default`; the delete log always has a small base level. */
 #include <stdio.h>
 
 #include "store/rocks.h"
@@ -25,7 +26,7 @@ enum {
 
 static struct rocks_levels levels_for_purges(struct rocks *rocks)
 {
-    uint64_t all_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
+    uint64_t all_bytes = rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size");
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
@@ -46,7 +47,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
         (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);
         values[i] = digits[i];
     }
-    if (rocks_set_options(rocks, ARRAY_LEN(names), names, values))
+    if (rocks_set_options(rocks, ROCKS_DEFAULT, ARRAY_LEN(names), names, values))
         rocks->levels = levels;
 }
 

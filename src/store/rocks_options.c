@@ -4,10 +4,12 @@
  * filter) use setters. The reasons for the less obvious settings:
  *
  * wal_recovery_mode: when RocksDB finds a damaged record in its write-ahead log, it drops this record and all later
- * ones. README.md says why the loss of that log is safe.
+ * ones, because a power cut can damage the unsynced end. The store then checks what was lost (rocks_wal.c).
  *
  * track_and_verify_wals_in_manifest is off: before version 7.9, a new MANIFEST can list a log that was removed, and
- * then the database cannot be opened. The option would only protect a log that is being flushed.
+ * then the database cannot be opened.
+ *
+ * atomic_flush is off: it can lose data in version 7.8, and the write-ahead log already keeps batches whole.
  *
  * allow_fallocate is off, or each new file would take up to 35 MiB at once, even on a nearly full disk.
  *
@@ -40,7 +42,6 @@ static const char all_options[] =
     "wal_bytes_per_sync=262144;"
     "bytes_per_sync=262144;"
     "atomic_flush=false;"
-    "avoid_flush_during_shutdown=false;"
     "max_bgerror_resume_count=0;"
     "paranoid_checks=true;"
     "max_open_files=-1;"
@@ -68,6 +69,9 @@ static const char all_options[] =
     "max_write_buffer_number=3;";
 /* clang-format on */
 
+const char *const rocks_column_family_names[ROCKS_COLUMN_FAMILIES] = {
+    [ROCKS_DEFAULT] = "default", [ROCKS_DELETE_LOG] = "delete_log"};
+
 enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
 
 /* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to
@@ -88,6 +92,15 @@ enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
 enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
 enum { OVERLAP_BYTES = 25 * TABLE_LEAST_BYTES }; /* RocksDB's default */
 
+/* The size limit for the level below level 0 in the delete log. Each flush adds a table to level 0, often with only a
+ * few records, so merging these tables into the next level must be cheap. */
+enum { DELETE_LOG_BASE_BYTES = 4 << 20 };
+
+/* A flush begins a new file of the write-ahead log, and the thread that runs the flush syncs the old file. Until then, a
+ * power cut could keep batches of the new file and lose earlier ones. So no flush may have to wait for a thread: each
+ * column family can have two of them at a time while writes continue. */
+enum { FLUSH_THREADS = 2 * ROCKS_COLUMN_FAMILIES };
+
 /* ---- filters -------------------------------------------------------------------------------------- */
 /* Returns whether a key of the family `deleted` is that of a forgotten name. It begins with the family, the slot and
  * the channel type. */
@@ -107,7 +120,7 @@ static unsigned char is_filtered(void *state, const char *key, size_t len)
     (void)state;
     if (len > 0 && key[0] == STORE_DELETED)
         return has_pseudonym(key, len);
-    return len > 0 && key[0] != STORE_DELETE_LOG;
+    return len > 0 && key[0] != STORE_DELETE_LOG && key[0] != STORE_INDEXES;
 }
 
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)
@@ -121,7 +134,7 @@ static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len
 static const char *filter_name(void *state)
 {
     (void)state;
-    return "lethe.lookups.2";
+    return "lethe.lookups.3";
 }
 
 static void free_nothing(void *state)
@@ -197,6 +210,18 @@ static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
     rocksdb_options_set_max_compaction_bytes(options, sizes.overlap_bytes);
 }
 
+/* Returns the options of a column family. The caller owns them. */
+static rocksdb_options_t *column_family_new(const struct rocks_options *shared, uint64_t write_buffer_bytes,
+                                            struct rocks_levels levels)
+{
+    rocksdb_options_t *options = rocksdb_options_create_copy(shared->db);
+    rocksdb_options_set_write_buffer_size(options, write_buffer_bytes);
+    rocksdb_options_set_disable_auto_compactions(options, 1);
+    set_levels(options, levels);
+    set_table(options, shared->cache);
+    return options;
+}
+
 enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why)
 {
     ret->cache = rocksdb_cache_create_lru(options->block_cache_bytes);
@@ -204,22 +229,40 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     enum err err = add_options(all_options, &ret->db, why);
     if (err != OK)
         return err;
-    uint64_t write_buffer_bytes = options->memtable_bytes / 4;
+
+    /* Flushes are short, so all of them together count as one of the background jobs. */
+    rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
+    rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
+
+    /* A node flushes long before the write-ahead log has this size (store_is_flush_due), but a restore does not. Without
+     * a limit, a few rows of the delete log would keep all files of that log. */
+    rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
-    rocksdb_options_set_write_buffer_size(ret->db, write_buffer_bytes);
-    rocksdb_options_set_max_background_jobs(ret->db, (int)options->max_background_jobs);
-    rocksdb_options_set_disable_auto_compactions(ret->db, 1);
+
+    /* Each column family has up to three memtables. */
+    uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                                         .table_bytes = TABLE_LEAST_BYTES,
                                         .table_factor = TABLE_FACTOR,
                                         .overlap_bytes = OVERLAP_BYTES};
-    set_levels(ret->db, ret->levels);
-    set_table(ret->db, ret->cache);
+    ret->column_families[ROCKS_DEFAULT] = column_family_new(ret, write_buffer_bytes, ret->levels);
+
+    struct rocks_levels small_levels = ret->levels;
+    small_levels.base_bytes = DELETE_LOG_BASE_BYTES;
+    ret->column_families[ROCKS_DELETE_LOG] = column_family_new(ret, options->memtable_bytes / 12, small_levels);
     return OK;
+}
+
+enum err rocks_options_keep_wal(struct rocks_options *options, struct why *why)
+{
+    return add_options("avoid_flush_during_recovery=true;", &options->db, why);
 }
 
 void rocks_options_done(struct rocks_options *options)
 {
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+        if (options->column_families[cf] != NULL)
+            rocksdb_options_destroy(options->column_families[cf]);
     if (options->db != NULL)
         rocksdb_options_destroy(options->db);
     if (options->cache != NULL)

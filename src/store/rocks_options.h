@@ -9,6 +9,14 @@
 
 enum { ROCKS_XXH3_CHECKSUM = 4, ROCKS_TABLE_FORMAT = 5 }; /* rocks_table.c depends on both */
 
+/* The column families of the database. Variables of this type are named `cf`. */
+enum rocks_column_family {
+    ROCKS_DEFAULT,    /* all families except the delete log */
+    ROCKS_DELETE_LOG, /* STORE_DELETE_LOG */
+    ROCKS_COLUMN_FAMILIES
+};
+extern const char *const rocks_column_family_names[ROCKS_COLUMN_FAMILIES];
+
 /* The sizes of levels and tables. RocksDB can change them while it runs; see rocks_levels.c. */
 struct rocks_levels {
     uint64_t base_bytes;    /* the limit of the level below level 0 */
@@ -18,14 +26,17 @@ struct rocks_levels {
 };
 
 struct rocks_options {
-    rocksdb_cache_t *cache;     /* owned */
-    rocksdb_options_t *db;      /* owned */
-    struct rocks_levels levels; /* the sizes for writes, with which the database is opened */
+    rocksdb_cache_t *cache;                                    /* owned */
+    rocksdb_options_t *db;                                     /* owned */
+    rocksdb_options_t *column_families[ROCKS_COLUMN_FAMILIES]; /* owned */
+    struct rocks_levels levels; /* of ROCKS_DEFAULT: the sizes for writes, with which it is opened */
 };
 
 /* Creates the block cache and the options. Automatic compactions are off until rocks_space.c switches them on.
  * Errors: ERR_DISK_FAILED  RocksDB refuses an option */
 MUST_USE enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why);
+/* Makes RocksDB keep the write-ahead log when it opens the database, instead of writing tables. Errors: as above */
+MUST_USE enum err rocks_options_keep_wal(struct rocks_options *options, struct why *why);
 void rocks_options_done(struct rocks_options *options); /* options may be all zero */
 
 #endif

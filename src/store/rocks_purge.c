@@ -5,7 +5,7 @@
  * the time until that happens, so a purge forces it:
  *
  *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can see.
- *   2. Flush all memtables, so that the write-ahead log can be removed.
+ *   2. Flush both column families, so that RocksDB deletes the write-ahead log, which has payloads too.
  *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only the
  *      search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If a later
  *      range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that tombstone.
@@ -30,10 +30,23 @@ enum { GAP_MAX_BYTES = 2 << 20 };
  * last level, and the second can move a table there without rewriting it. */
 enum { COMPACTIONS_MAX = 3 };
 
-static int compare_starts(const void *a, const void *b)
+/* Orders ranges by column family, and then by their first keys. */
+static int compare_ranges(const void *a, const void *b)
 {
     const struct store_purge_range *left = a, *right = b;
-    return bytes_compare(left->start, right->start);
+    int order = (int)rocks_column_family_of_range(left) - (int)rocks_column_family_of_range(right);
+    return order != 0 ? order : bytes_compare(left->start, right->start);
+}
+
+static bool can_merge(struct rocks *rocks, const struct store_purge_range *first,
+                      const struct store_purge_range *second)
+{
+    enum rocks_column_family cf = rocks_column_family_of_range(first);
+    if (rocks_column_family_of_range(second) != cf)
+        return false;
+    if (bytes_compare(first->end, second->start) >= 0)
+        return true;
+    return rocks_bytes_between(rocks, cf, first->end, second->start) <= GAP_MAX_BYTES;
 }
 
 /* Sorts the ranges, and merges those that are close together. With many deletes, a range can grow to a whole slot. */
@@ -42,11 +55,10 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
     uint32_t count = 1;
     if (purge->ranges_count == 0)
         return;
-    qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_starts);
+    qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_ranges);
     for (uint32_t i = 1; i < purge->ranges_count; i++) {
         struct store_purge_range *last = &purge->ranges[count - 1], next = purge->ranges[i];
-        if (bytes_compare(last->end, next.start) < 0 &&
-            rocks_bytes_between(rocks, last->end, next.start) > GAP_MAX_BYTES) {
+        if (!can_merge(rocks, last, &next)) {
             purge->ranges[count++] = next;
             continue;
         }
@@ -85,13 +97,13 @@ static enum err find_newest(struct rocks *rocks, const char *prefix, const char 
 /* RocksDB 7 compacts a span only down to the lowest level that has one of its keys, but keeps a tombstone while a table
  * below has keys on both sides of it. So this function widens the span to the first key of a table in the last level: of the
  * last table that begins before the span ends, or else of the first table. */
-static void widen_to_last_level(struct rocks *rocks, struct rocks_span *span)
+static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
-    int last_level = rocksdb_options_get_num_levels(rocks->options.db) - 1;
+    int last_level = rocksdb_options_get_num_levels(rocks->options.column_families[cf]) - 1;
     struct bytes before = BYTES_NONE, after = BYTES_NONE;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        if (rocksdb_livefiles_level(files, i) != last_level)
+        if (!rocks_table_is_in(files, i, cf) || rocksdb_livefiles_level(files, i) != last_level)
             continue;
         struct bytes key = rocks_table_first_key(files, i);
         bool is_before = bytes_compare(key, buf_bytes(&span->last)) <= 0;
@@ -110,13 +122,14 @@ static void widen_to_last_level(struct rocks *rocks, struct rocks_span *span)
 static enum err clean_range(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
                             struct store_purge *next, bool *ret_is_clean, struct why *why)
 {
+    enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
     struct rocks_span *garbage = &found.keys, *pieces = &found.later_pieces;
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         if (i > 0)
-            widen_to_last_level(rocks, garbage);
-        err = rocks_compact_keys(rocks, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
+            widen_to_last_level(rocks, cf, garbage);
+        err = rocks_compact_keys(rocks, cf, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
         if (err == OK)
             err = rocks_find_garbage(rocks, purge, range, &found, why);
     }
@@ -146,13 +159,13 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, boo
     return err;
 }
 
-/* Forces a flush even if the memtables are empty, by first deleting a key that no row has. */
+/* Forces a flush even if the memtables are empty, by first writing a batch that has only its markers. RocksDB then also
+ * begins a new file of the write-ahead log. */
 static enum err flush_anyway(struct rocks *rocks, struct why *why)
 {
     const struct engine_ops *ops = rocks->engine.ops;
     struct engine_batch *batch = ops->batch_new(&rocks->engine);
-    ops->batch_delete(&rocks->engine, batch, STORE_DEFAULT, BYTES_NONE);
-    enum err err = ops->write(&rocks->engine, batch, ENGINE_UNLOGGED, why);
+    enum err err = ops->write(&rocks->engine, batch, false, why);
     ops->batch_free(batch);
     return err == OK ? rocks_flush_if_space(rocks, why) : err;
 }
@@ -165,15 +178,19 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
     return err == OK ? flush_anyway(rocks, why) : err;
 }
 
-/* Makes RocksDB delete old table files that nothing reads any more. If a table's last reader was a lookup, not an
- * iterator, RocksDB deletes the file only after the next flush or compaction, and an idle node has none. So this
- * function forces a flush, at the 1st, 2nd, 4th, 8th, ... call. */
+/* Makes RocksDB delete old files that nothing needs any more. It looks for some of them only after a flush or compaction,
+ * for example for a table whose last reader was a lookup, and an idle node has neither. So this function forces a
+ * flush, at the 1st, 2nd, 4th, 8th, ... call. */
 static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    if (rocks_property(rocks, "rocksdb.num-live-versions") > 1)
-        return OK;
     uint64_t seen = ++purge->unused_seen;
     return (seen & (seen - 1)) == 0 ? flush_anyway(rocks, why) : OK;
+}
+
+/* Returns whether a reader uses tables that were replaced. Otherwise each column family has only its current version. */
+static bool has_old_reader(struct rocks *rocks)
+{
+    return rocks_property_sum(rocks, "rocksdb.num-live-versions") > ROCKS_COLUMN_FAMILIES;
 }
 
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct why *why)
@@ -205,17 +222,6 @@ static struct map *index_tables(const rocksdb_livefiles_t *files)
     return ret;
 }
 
-/* Returns whether a file of the database is not empty. The newest write-ahead log stays empty until the next logged
- * write. */
-static bool has_bytes(const struct rocks *rocks, const char *name)
-{
-    uint64_t bytes = 0;
-    char *path = store_path_in(rocks->path, name);
-    bool ret = file_size(path, &bytes, NULL) == OK && bytes > 0; /* the file may be gone by now */
-    free(path);
-    return ret;
-}
-
 /* Returns the reason why files with purged rows still exist (see store_purge), or NULL if there are none. */
 static const char *find_old_files(const struct rocks *rocks, const struct store_purge *purge,
                                   const struct file_names *names)
@@ -228,7 +234,7 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
     for (size_t i = 0; i < names->count && kept == NULL; i++)
         if (is_old(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
-        else if (is_old(names->items[i], "", ".log", purge->log, &number) && has_bytes(rocks, names->items[i]))
+        else if (is_old(names->items[i], "", ".log", purge->log, &number))
             kept = kept_by_log;
         else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";
@@ -275,10 +281,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
-    /* Rows written since the flush may keep the old write-ahead log alive, so flush again. */
-    if (err == OK && *ret_kept == kept_by_log)
-        err = rocks_flush_if_space(rocks, why);
-    if (err == OK && *ret_kept == kept_by_iterator)
+    bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
+    if (err == OK && is_unused)
         err = remove_unused(rocks, purge, why);
     return err;
 }

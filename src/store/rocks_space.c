@@ -37,7 +37,7 @@ bool rocks_has_space(struct rocks *rocks, uint64_t bytes)
 
 uint64_t rocks_flush_bytes(struct rocks *rocks)
 {
-    return rocks_property(rocks, "rocksdb.cur-size-all-mem-tables");
+    return rocks_property_sum(rocks, "rocksdb.cur-size-all-mem-tables");
 }
 
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
@@ -54,9 +54,9 @@ bool rocks_may_flush(struct rocks *rocks)
 /* ---- compactions that RocksDB starts ---------------------------------------------------------- */
 
 /* Returns the size of level 0 plus that of the next level that has tables, or UINT64_MAX if it is unknown. */
-static uint64_t top_levels_bytes(struct rocks *rocks)
+static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
-    char *table = rocksdb_property_value(rocks->db, "rocksdb.levelstats");
+    char *table = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;
     for (const char *line = table; line != NULL; line = strchr(line + 1, '\n')) {
         unsigned level, files, mib;
@@ -70,24 +70,33 @@ static uint64_t top_levels_bytes(struct rocks *rocks)
     return bytes;
 }
 
-/* Returns whether automatic compactions are safe. No table may be damaged, because a compaction that meets a damaged
- * block stops all writes. And the disk must have space for the largest compaction, which merges level 0 with the
- * next level, and for smaller ones that run beside it. Level 0 grows while compactions are off. */
-static bool may_compact(struct rocks *rocks)
+/* Returns the disk space that the automatic compactions of a column family can need: for the largest one, which merges
+ * level 0 with the next level, and for smaller ones that run beside it. Level 0 grows while compactions are off. */
+static uint64_t compaction_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
-    uint64_t tables_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
-    uint64_t most = 2 * rocksdb_options_get_max_bytes_for_level_base(rocks->options.db);
-    uint64_t top_bytes = top_levels_bytes(rocks);
+    uint64_t tables_bytes = rocks_property_of(rocks, cf, "rocksdb.live-sst-files-size");
+    uint64_t most = 2 * rocks->options.levels.base_bytes;
+    uint64_t top_bytes = top_levels_bytes(rocks, cf);
     most = MAX(top_bytes, most);
-    return !atomic_load(&rocks->is_damaged) && rocks_has_space(rocks, MIN(tables_bytes, most));
+    return MIN(tables_bytes, most);
 }
 
-bool rocks_set_options(struct rocks *rocks, size_t count, const char *const *names, const char *const *values)
+/* Returns whether automatic compactions are safe. */
+static bool may_compact(struct rocks *rocks)
+{
+    /* A compaction that meets a damaged block stops all writes. */
+    if (atomic_load(&rocks->is_damaged))
+        return false;
+    return rocks_has_space(rocks, compaction_bytes(rocks, ROCKS_DEFAULT) + compaction_bytes(rocks, ROCKS_DELETE_LOG));
+}
+
+bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
+                       const char *const *values)
 {
     char *error = NULL;
     if (free_bytes(rocks) < SWITCH_BYTES)
         return false;
-    rocksdb_set_options(rocks->db, (int)count, names, values, &error);
+    rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
     if (error != NULL) { /* the next write to the database will fail too, and report the cause */
         atomic_store(&rocks->damage_failed, true);
         rocksdb_free(error);
@@ -101,8 +110,9 @@ void rocks_switch_compactions(struct rocks *rocks)
     mutex_lock(&space->switching);
     bool is_on = may_compact(rocks);
     const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
-    if (is_on != space->compacts && rocks_set_options(rocks, 1, &name, &value))
-        space->compacts = is_on;
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+        if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, 1, &name, &value))
+            space->compacts[cf] = is_on;
     mutex_unlock(&space->switching);
 }
 
@@ -133,12 +143,13 @@ static void watch(void *arg)
  * created since this compaction began. */
 enum { BOTTOMMOST_FORCE_OPTIMIZED = 3 };
 
-static void compact(struct rocks *rocks, struct bytes start, struct bytes end)
+static void compact(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end)
 {
     rocksdb_compactoptions_t *options = rocksdb_compactoptions_create();
     rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0);
     rocksdb_compactoptions_set_bottommost_level_compaction(options, BOTTOMMOST_FORCE_OPTIMIZED);
-    rocksdb_compact_range_opt(rocks->db, options, (const char *)start.data, start.len, (const char *)end.data, end.len);
+    rocksdb_compact_range_cf_opt(rocks->db, rocks->handles[cf], options, (const char *)start.data, start.len,
+                                 (const char *)end.data, end.len);
     rocksdb_compactoptions_destroy(options);
 }
 
@@ -147,7 +158,8 @@ enum err rocks_no_space(struct why *why)
     return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some");
 }
 
-enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why)
+enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end,
+                            struct why *why)
 {
     struct rocks_space *space = &rocks->space;
     if (!rocks_has_space(rocks, 0))
@@ -156,7 +168,7 @@ enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct byte
     space->is_watching = true;
     cond_signal(&space->changed);
     mutex_unlock(&space->lock);
-    compact(rocks, start, end);
+    compact(rocks, cf, start, end);
     mutex_lock(&space->lock);
     bool was_stopped = space->has_stopped;
     if (was_stopped) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */

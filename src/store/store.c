@@ -274,7 +274,7 @@ static enum err write_suspect(struct store *store, struct why *why)
     }
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
-    return err == OK ? store_secure(store, why) : err;
+    return err;
 }
 
 /* Raises the slot's promise to the term, vote and last entry in its log, even if that entry follows a lost one. */
@@ -338,6 +338,57 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
 
+/* ---- the write-ahead log ------------------------------------------------------------------------ */
+/* Checks that the database has all batches up to the last one that was synced. Later batches may be missing, as after a
+ * power cut: nothing relies on them, and the Raft log still has their entries. `promise` may be NULL. */
+static enum err check_batches(struct engine *engine, struct promise *promise, struct why *why)
+{
+    uint64_t last;
+    enum err err = engine->ops->read_last_batch(engine, &last, why);
+    if (err != OK || promise == NULL)
+        return err;
+
+    uint64_t synced = promise_get_synced_batch(promise);
+    if (last < synced)
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       STORE_LOST_WAL "it ends at batch %llu, but %llu was synced; " STORE_RESYNC,
+                       (unsigned long long)last, (unsigned long long)synced);
+    return OK;
+}
+
+/* Opens the database read-only, and the promise file. Returns false if one of them is missing or unusable. */
+static bool open_for_check(struct store *store, const struct store_options *options)
+{
+    struct engine *engine = store->engine;
+    struct store_options read_only = *options;
+    read_only.read_only = true;
+    if (!engine->ops->has_database(engine) || engine->ops->open(engine, &read_only, false, NULL) != OK)
+        return false;
+
+    /* Until the first flush, the identity too is only in the write-ahead log. */
+    const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
+    return promise_open(engine, identity, &store->promise, NULL) == OK;
+}
+
+/* Runs check_batches without changing a file. When RocksDB opens a database for writing, it moves what is left of the
+ * write-ahead log to tables and deletes the log. It would then be too late to put a missing file back. open_all repeats
+ * the check, and reports all other problems. */
+static enum err check_batches_read_only(const struct store_options *options, struct why *why)
+{
+    /* The files must not change during the check. A copy of a data directory may have no lock file. */
+    int lock_fd = -1;
+    if (store_lock(options->dir, &lock_fd, why) == ERR_LOCKED)
+        return ERR_LOCKED;
+
+    struct store store = {.engine = rocks_new(options->dir)};
+    enum err err = open_for_check(&store, options) ? check_batches(store.engine, store.promise, why) : OK;
+    promise_close(store.promise);
+    store.engine->ops->close(store.engine);
+    if (lock_fd >= 0)
+        (void)close(lock_fd);
+    return err;
+}
+
 /* ---- open --------------------------------------------------------------------------------------- */
 char *store_path_in(const char *dir, const char *name)
 {
@@ -346,6 +397,24 @@ char *store_path_in(const char *dir, const char *name)
     char *path = alloc_string(buf_string(&buf));
     buf_done(&buf);
     return path;
+}
+
+enum err store_lock(const char *dir, int *ret_fd, struct why *why)
+{
+    int fd;
+    char *path = store_path_in(dir, "db/LOCK");
+    enum err err = file_open(path, O_RDWR, 0, &fd, why);
+    free(path);
+    if (err != OK)
+        return err;
+
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    if (fcntl(fd, F_SETLK, &lock) != 0) {
+        (void)close(fd);
+        return why_set(why, ERR_LOCKED, "another process uses '%s': stop it first", dir);
+    }
+    *ret_fd = fd;
+    return OK;
 }
 
 static enum err load_applied(struct store *store, struct why *why)
@@ -365,6 +434,8 @@ static bool has_any_row(struct store *store)
     struct engine_iter *iter =
         ops->iter_new(store->engine, NULL, STORE_DEFAULT, bytes_of_string(""), bytes_of(last, sizeof(last)), false);
     ops->iter_first(iter);
+    while (iter->valid && key_batch_marker_parse(iter->key, &(uint64_t){0})) /* these are the engine's own rows */
+        ops->iter_next(iter);
     bool has = iter->valid;
     return ops->iter_close(iter) != OK || has;
 }
@@ -454,6 +525,9 @@ static enum err open_all(struct store *store, const struct store_options *given,
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
             err = OK;
     }
+    /* A restore may still read a store that has lost batches, because it verifies each slot with its digest. */
+    if (err == OK && !options->read_only)
+        err = check_batches(store->engine, store->promise, why);
     if (err == OK)
         err = load_applied(store, why);
     if (err == OK)
@@ -493,7 +567,9 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "a restore into '%s' has not ended. If it was interrupted, "
                        "empty the directory and run it again",
                        options->dir);
-    return store_open_on(rocks_new(options->dir), options, ret_store, why);
+
+    enum err err = options->read_only ? OK : check_batches_read_only(options, why);
+    return err == OK ? store_open_on(rocks_new(options->dir), options, ret_store, why) : err;
 }
 
 enum err store_open_on(struct engine *engine, const struct store_options *options, struct store **ret_store,
@@ -510,6 +586,11 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
         store_close(store);
         return err;
     }
+
+    /* After a start on a nearly full disk, the rows of the last run are still in the write-ahead log. */
+    struct store_stats stats = {0};
+    engine->ops->stats(engine, &stats);
+    atomic_store(&store->unflushed_bytes, stats.wal_bytes);
     *ret_store = store;
     return OK;
 }
@@ -606,17 +687,11 @@ void store_stop_compacting(struct store *store)
 
 enum err store_flush(struct store *store, struct why *why)
 {
-    atomic_store(&store->flushed_bytes, atomic_load(&store->written_bytes));
+    atomic_store(&store->unflushed_bytes, 0);
     atomic_store(&store->tombstones, 0);
     if (store->log != NULL)
         atomic_store(&store->engine->index_bytes, raftlog_index_bytes(store->log));
     return store->engine->ops->flush(store->engine, true, why);
-}
-
-enum err store_secure(struct store *store, struct why *why)
-{
-    enum err err = store_flush(store, why);
-    return err == ERR_DISK_FULL ? OK : err;
 }
 
 bool store_has_space(struct store *store, uint64_t bytes)
@@ -626,8 +701,7 @@ bool store_has_space(struct store *store, uint64_t bytes)
 
 bool store_is_flush_due(const struct store *store)
 {
-    uint64_t bytes = atomic_load(&store->written_bytes) - atomic_load(&store->flushed_bytes);
-    return bytes >= store->flush_bytes;
+    return atomic_load(&store->unflushed_bytes) >= store->flush_bytes;
 }
 
 bool store_has_damage(struct store *store)
@@ -646,7 +720,7 @@ enum err store_poll(struct store *store, struct why *why)
         return OK;
     /* after a background error, any write fails with the text of that error */
     struct engine_batch *nothing = engine->ops->batch_new(engine);
-    enum err err = engine->ops->write(engine, nothing, ENGINE_LOGGED, why);
+    enum err err = engine->ops->write(engine, nothing, false, why);
     engine->ops->batch_free(nothing);
     if (err != OK)
         return err;

@@ -19,6 +19,8 @@ struct store_batch;
 struct store_snapshot;
 struct store_iter;
 
+/* A *family* is a kind of rows with a key space of its own. In RocksDB, STORE_DELETE_LOG is the column family
+ * `delete_log`, and the other families share the column family `default`. */
 enum store_family {
     STORE_DEFAULT, /* the node's identity and start counter, the starts of other nodes, times of purges */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
@@ -83,8 +85,9 @@ void store_options_init(struct store_options *options);
  * Errors: ERR_NOT_FOUND       there is no database, and create is false
  *         ERR_WRONG_IDENTITY  it belongs to another cluster; nothing was changed
  *         ERR_WRONG_FORMAT    it has another format
- *         ERR_LOG_TOO_SHORT   the write-ahead log is damaged; the Raft log is behind the promise file
- *                             (unless accept_short_log); or only one of database and promise file exists
+ *         ERR_LOG_TOO_SHORT   the write-ahead log has lost batches (unless read_only); the Raft log is behind
+ *                             the promise file (unless accept_short_log); or only one of database and promise file
+ *                             exists
  *         ERR_BAD_CONFIG      an option is out of range, or the directory has STORE_UNFINISHED
  *         ERR_LOCKED          another process has opened it
  *         ERR_DISK_FAILED     why has the error of the disk */
@@ -106,10 +109,6 @@ bool store_batch_has_removals(const struct store_batch *batch); /* whether it re
  * Errors: ERR_DISK_FAILED  the result is unknown: the process must stop and not write again
  *         ERR_REOPEN       a compaction met a damaged table: all writes fail until the store is opened again */
 MUST_USE enum err store_write(struct store *store, struct store_batch *batch, bool sync, struct why *why);
-/* Writes the rows that result from applying log entries. It is faster than store_write, because it bypasses
- * RocksDB's write-ahead log. A crash can lose these rows until a later store_flush has ended, so the caller must
- * keep the entries in the Raft log until then, and apply them again after a crash. Errors: as store_write */
-MUST_USE enum err store_write_applied(struct store *store, struct store_batch *batch, struct why *why);
 /* Writes a batch that has no rows, and syncs the Raft log. Does not sync rows that were written earlier. */
 MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why);
 bool store_batch_has_rows(const struct store_batch *batch);
@@ -119,7 +118,8 @@ void store_put_hard_state(struct store_batch *batch, uint32_t slot, const struct
 void store_put_entry(struct store_batch *batch, uint32_t slot, const struct raftlog_entry *row);
 /* Removes the entries from index `from` on, because they conflict with those of a newer leader. */
 void store_truncate_suffix(struct store_batch *batch, uint32_t slot, uint64_t from);
-/* Removes the entries up to and including index `through`, which becomes the base of the log. */
+/* Removes the entries up to and including index `through`, which becomes the base of the log. Their rows must become
+ * durable first, so write the batch with store_write and `sync`. */
 void store_compact_prefix(struct store_batch *batch, uint32_t slot, uint64_t through, uint64_t through_term);
 /* Removes all entries. (index, term) becomes the base of the log. */
 void store_reset_log(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
@@ -432,14 +432,10 @@ bool store_has_space(struct store *store, uint64_t bytes);
 MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);
 /* Empties the block cache, so that the next reads use the files. */
 void store_forget_cached(struct store *store);
-/* Writes all rows in memory to a table. Rows written before the call are durable when it returns. It can take a
+/* Writes all rows in memory to tables, so that the write-ahead log no longer needs to keep them. It can take a
  * second; other threads can write meanwhile.
  * Errors: ERR_DISK_FULL  the table might not fit on the disk, so nothing was written; otherwise as store_write */
 MUST_USE enum err store_flush(struct store *store, struct why *why);
-/* Flushes rows that could not be rebuilt if they were lost. They are safer in a table, because the store would notice a
- * lost table, but not a lost write-ahead log. Unlike store_flush, it returns OK on a full disk; the rows then stay in
- * the write-ahead log. */
-MUST_USE enum err store_secure(struct store *store, struct why *why);
 /* Returns whether enough rows were written since the last flush to justify another. */
 bool store_is_flush_due(const struct store *store);
 const char *store_family_name(enum store_family family); /* static string */
@@ -469,7 +465,7 @@ struct store_purge {
      * write-ahead log before the tables were rewritten. */
     uint64_t change, log;
     uint64_t manifest;    /* number of the newest MANIFEST that may contain keys of the old tables */
-    uint64_t unused_seen; /* how often store_purge found an old table file that nothing reads any more */
+    uint64_t unused_seen; /* how often store_purge found an old file that nothing needs any more */
 };
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
 /* Adds all rows of the slot in one family, which must be STORE_MESSAGES or a later one. */

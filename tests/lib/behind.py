@@ -90,8 +90,7 @@ class Behind:
         return not failed
 
     def is_compacted(self):
-        """Whether the logs no longer contain the deletes. An entry can be removed only once its rows
-        are in a table, which the request asks for."""
+        """Whether the logs no longer contain the deletes."""
         self.cluster.admin("/v1/admin/log:compact", {}, among=self.staying)
         for slot in range(self.cluster.slot_count):
             for node in self.staying:

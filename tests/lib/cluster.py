@@ -141,8 +141,7 @@ class Cluster:
 
     @staticmethod
     def wait_saved(node, timeout=PATIENCE):
-        """Has the node write its rows to tables: after a kill, a dump has everything that it applied. No writes may
-        run."""
+        """Has the node write the rows in its memory to tables."""
 
         def compact():  # each compaction begins with it; another one may be running
             return node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json

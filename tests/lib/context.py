@@ -159,7 +159,6 @@ class Context:
         }
         for node in cluster.nodes:
             if stop == "kill" or (stop == "mixed" and self.random.random() < 0.5):
-                cluster.wait_saved(node)
                 node.kill()
             else:
                 code = node.stop()

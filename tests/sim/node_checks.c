@@ -255,10 +255,6 @@ void check_turned(struct machine *machine)
             world_note(world, "node %llu remembers slot %u", LLU(machine->id), slot);
         if (status.installing && !at->installing)
             tally_add(&world->sim->events, status.install.kind == RAFT_FULL ? "FULL" : "DELTA", 1);
-        if (status.installing && !at->installing && status.install.kind == RAFT_DELTA &&
-            machine->node->groups[slot].durable_applied < status.install.base)
-            world_fail(world, "I11: node %llu begins a delta of slot %u on rows that are not durable", LLU(machine->id),
-                       slot);
         if (status.quarantined && !at->quarantined)
             tally_add(&world->sim->events, "QUARANTINE", 1);
         at->term = status.term;

@@ -515,7 +515,7 @@ bool world_others_remember(struct world *world, node_id id)
     return true;
 }
 
-/* cut-log N: N, which is down, finds that the end of its write-ahead log is missing. The
+/* cut-log N: N, which is down, finds that the end of its Raft log is missing. The
  * database returns to the copy of keep-disk from the same start of the node; the promise file is
  * unchanged. */
 enum step verb_cut_log(struct world *world, const struct words *words)

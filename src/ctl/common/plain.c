@@ -22,7 +22,6 @@ static const struct wording reasons[] = {
     {"compaction", "it is rewriting its tables"},
     {"manifest", "it is rewriting the list of its tables"},
     {"write_ahead_log", "it is replacing its write-ahead log"},
-    {"not_durably_applied", "it is writing recent changes to its disk"},
     {"raft_log", "it is rewriting its Raft log"},
     {"disk", "its disk is too full: free some space"},
     {"damaged_table", "it has a damaged table: see its alarms"},

@@ -154,7 +154,6 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
                         {"applied_index", jtree_u64(is_of_digest ? slot->digest_index : slot->applied_index)},
-                        {"durable_applied_index", jtree_u64(slot->durable_applied_index)},
                         {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
                         {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
                         {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},

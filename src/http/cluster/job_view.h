@@ -22,7 +22,7 @@ struct job_view {
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
     json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
-    /* number of items: results for single slots, nodes or column families. A list of jobs has this number, but not the
+    /* number of items: results for single slots, nodes or families of rows. A list of jobs has this number, but not the
      * items */
     uint32_t items_count;
     const struct node_job_item *items;

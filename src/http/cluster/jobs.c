@@ -74,7 +74,7 @@ static json_t *summary_json(const struct job_view *job)
 }
 
 /* Returns the JSON of the item at *at, including the per-node items of the same slot that follow it, and advances
- * *at past them. An item about a column family of the store has no slot and no nodes. */
+ * *at past them. An item about a family of rows has no slot and no nodes. */
 static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];

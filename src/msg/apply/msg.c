@@ -92,7 +92,7 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->batch_no++;
     dedup_forget_fresh(msg);
     heads_publish(msg);
-    enum err err = store_write_applied(msg->store, msg->batch, why);
+    enum err err = store_write(msg->store, msg->batch, false, why);
     msg->finished_changes = 0;
     expiry_publish(msg);
     return err;

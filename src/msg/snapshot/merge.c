@@ -21,7 +21,7 @@ enum { BATCH_BYTES = 1 << 20 };
 enum err merge_write(struct msg_merge *merge, struct why *why)
 {
     merge->result.needs_purge |= store_batch_has_removals(merge->batch);
-    return store_write_applied(merge->options.store, merge->batch, why);
+    return store_write(merge->options.store, merge->batch, false, why);
 }
 
 enum err merge_write_if_full(struct msg_merge *merge, struct why *why)

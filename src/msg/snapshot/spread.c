@@ -214,7 +214,7 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){spread->applied.index, spread->now_ms});
     store_put_applied(spread->batch, spread->slot, &spread->applied);
-    return store_write_applied(spread->store, spread->batch, why);
+    return store_write(spread->store, spread->batch, false, why);
 }
 
 enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct msg_spread_result *ret,

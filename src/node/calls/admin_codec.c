@@ -105,10 +105,9 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
     codec_bool(codec, &slot->diverged);
     codec_bool(codec, &slot->undecided);
     codec_bool(codec, &slot->degraded);
-    CODEC_NUMBERS(codec, &slot->leader, &slot->term, &slot->commit_index, &slot->applied_index,
-                  &slot->durable_applied_index, &slot->first_index, &slot->last_index, &slot->log_count,
-                  &slot->log_bytes, &slot->delete_log_floor, &slot->delete_log_count, &slot->channels,
-                  &slot->digest_index);
+    CODEC_NUMBERS(codec, &slot->leader, &slot->term, &slot->commit_index, &slot->applied_index, &slot->first_index,
+                  &slot->last_index, &slot->log_count, &slot->log_bytes, &slot->delete_log_floor,
+                  &slot->delete_log_count, &slot->channels, &slot->digest_index);
     codec_hash(codec, &slot->digest);
     codec_count(codec, &slot->replicas_count, ARRAY_LEN(slot->replicas));
     for (uint32_t i = 0; i < slot->replicas_count; i++)

@@ -632,10 +632,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     if (receiver->install.kind == RAFT_FULL)
         store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     disk_add_installed(node, group->slot, target, batch);
-    list_remove(&group->undurable);
     group->applying = group->applied = target.index;
-    if (group->durable_applied > target.index)
-        group->durable_applied = target.index;
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     return_credits(group);
@@ -662,8 +659,6 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
              "slot=%u mode=%s session=%" PRIx64 " applied=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64 " ms=%" PRIu64,
              group->slot, is_full ? "full" : "delta", receiver->install.session, target.index, receiver->bytes,
              receiver->rows, node->now_ms - receiver->started_ms);
-    if (target.index > group->durable_applied && target.index <= group->applied)
-        group->durable_applied = target.index;
     group_dirty(group);
     group_touch(group);
 }

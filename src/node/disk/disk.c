@@ -10,8 +10,8 @@
  *            promise file. Votes and acknowledgements are sent only after this part.
  *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
  *
- * WRITE does not sync the rows of applied entries. These become durable later (upkeep/flush.c); after a crash before
- * then, the entries are applied again.
+ * APPLY does not sync its rows: after a power cut, the entries are applied again. WRITE syncs all rows before it removes
+ * entries from a log, and when it has rows of its own.
  *
  * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md). */
 #include <stdlib.h>

@@ -24,8 +24,8 @@
 
 enum {
     RESERVE_MAX_BYTES = 1 << 20,
-    /* The share is the free space divided by this number. It is small because each entry is also written to a table,
-     * and because the entries of the previous share may not be on the disk yet. */
+    /* The share is the free space divided by this number. It is small because each entry is also written to the
+     * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
     SHARES = 32,
 };
 

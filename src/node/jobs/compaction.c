@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The compaction job, which rewrites all of RocksDB's SST files, or those of one column family. RocksDB also compacts
+/* The compaction job, which rewrites all of RocksDB's SST files, or those of one family of rows. RocksDB also compacts
  * continuously; the job is for operators who want the bytes of deleted messages removed now. It compacts one family
  * after another on its own background thread, because a family can take minutes. */
 #include <stdlib.h>

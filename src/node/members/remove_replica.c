@@ -214,9 +214,8 @@ static bool is_idle(const struct group *group)
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
                        !raft_log_is_compacting(group);
     bool is_applying = !is_stopped && group->applying != group->applied;
-    bool is_flushed = list_is_empty(&group->undurable);
     bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
-    return is_log_idle && !is_applying && is_flushed && !has_install;
+    return is_log_idle && !is_applying && !has_install;
 }
 
 static void on_removed(struct group *group, enum err err, const char *text)
@@ -304,8 +303,6 @@ void removal_second(struct node *node)
             slot->removal = REMOVAL_NONE;
             continue;
         }
-        if (slot->removal == REMOVAL_DUE && !list_is_empty(&group->undurable))
-            flush_want(node);
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
             may_remove = false;

@@ -360,6 +360,16 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     return err;
 }
 
+/* Ends a clean stop. With all rows in tables, the next start is quick and does not depend on the write-ahead log. */
+static void real_save_store(struct real *real)
+{
+    struct why why = {0};
+    if (store_sync_promises(real->store, true, &why) != OK)
+        log_error("node", "cannot sync the promise file", "detail=%s", LOG_QUOTED(why.text));
+    else if (store_flush(real->store, &why) != OK)
+        log_warn("node", "the last rows stay in the write-ahead log", "detail=%s", LOG_QUOTED(why.text));
+}
+
 /* Frees everything. The loop has ended, or never started. */
 static void real_free(struct real *real)
 {
@@ -368,9 +378,8 @@ static void real_free(struct real *real)
     for (unsigned i = 0; i < real->lanes_count; i++)
         real_background_stop(&real->background[i]);
     node_free(real->node);
-    struct why why = {0};
-    if (real->has_stopped && !atomic_load(&real->is_failed) && store_sync_promises(real->store, true, &why) != OK)
-        log_error("node", "cannot sync the promise file", "detail=%s", LOG_QUOTED(why.text));
+    if (real->has_stopped && !atomic_load(&real->is_failed))
+        real_save_store(real);
     net_stop(real->net);
     net_loop_free(real->loop);
     msg_free(real->msg);

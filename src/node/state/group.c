@@ -13,7 +13,6 @@ void group_init(struct group *group, struct node *node, slot_id slot)
     *group = (struct group){.node = node, .slot = slot, .may_lead = RAFT_LEAD_YES, .reliance = RELIANCE_SHARED};
     list_init(&group->dirty);
     list_init(&group->touched);
-    list_init(&group->undurable);
     list_init(&group->commit_due);
     list_init(&group->held);
 }

@@ -35,10 +35,9 @@ enum reliance {
 struct group {
     struct node *node;
     slot_id slot;
-    struct raft *raft;     /* owned */
-    struct list dirty;     /* in node->dirty: the core may have an update */
-    struct list touched;   /* in node->touched: changed since stats.c last copied it for other threads */
-    struct list undurable; /* in node->undurable: durable_applied < applied */
+    struct raft *raft;   /* owned */
+    struct list dirty;   /* in node->dirty: the core may have an update */
+    struct list touched; /* in node->touched: changed since stats.c last copied it for other threads */
     /* In node->commits_due: this leader must send the commit index to its followers at commit_due_ms at the latest */
     struct list commit_due;
     uint64_t commit_due_ms;
@@ -71,9 +70,8 @@ struct group {
     struct list held;     /* struct held: packets that must not be sent until a later ticket is durable */
     uint32_t held_count;
 
-    /* The last entry that was given to the disk thread, the last applied one, and the last one whose rows are
-     * durable */
-    raft_index applying, applied, durable_applied;
+    /* The last entry that was given to the disk thread, and the last applied one */
+    raft_index applying, applied;
     atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
     /* The replica is current (calls/read.c) before this time, in world.boot_ms; 0: it never was. Any thread may read it */
     atomic_uint_fast64_t current_until_ms;

@@ -35,7 +35,6 @@ struct node {
     uint32_t groups_count;
     struct list dirty;       /* groups whose core may have output to carry out */
     struct list touched;     /* groups that have changed since stats.c last copied them for other threads */
-    struct list undurable;   /* groups with applied entries whose rows are not flushed yet */
     struct list commits_due; /* groups whose followers may not know the commit index yet */
     uint64_t kept_bytes;     /* size of the payloads that group_keep_payload holds, in all groups */
     uint64_t tail_bytes;     /* size of the log entries that all groups keep in memory (log_tail.h) */

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the rows of applied entries durable. At first the rows are only in memory, where a crash loses them. So
- * their entries stay in the Raft log until the rows are in a table (SST file) of RocksDB, and are applied again after a
- * crash.
+/* Writes the rows in memory to tables (SST files), on a background thread, when there are enough for a table. That keeps
+ * the write-ahead log short.
  *
- * A flush writes the rows of all slots to a table, on a background thread. It begins when there are enough rows for
- * a table, when flush_want was called, or after NODE_FLUSH_MS. More frequent flushes would cost more disk writes,
- * because RocksDB merges each small table into a large one. If the table might not fit on the disk, the rows stay in
- * memory. */
+ * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of the
+ * write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes fail. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -19,29 +16,21 @@
 
 struct flush {
     struct node_background_job job;
-    bool is_wanted, is_busy;
-    uint64_t since_ms; /* since when there have been unflushed rows */
-    uint64_t retry_ms; /* earliest next attempt after the disk was full */
+    bool is_busy;
+    uint64_t retry_ms; /* the time of the next attempt, after the disk was full; 0: none */
     enum err err;      /* the background thread sets err and why */
     struct why why;
 };
 
-struct flush *flush_new(uint64_t now_ms)
+struct flush *flush_new(void)
 {
-    struct flush *flush = alloc_zero(sizeof(*flush));
-    flush->since_ms = now_ms;
-    return flush;
+    return alloc_zero(sizeof(struct flush));
 }
 
 void flush_free(struct flush *flush)
 {
     assert(!flush->is_busy);
     free(flush);
-}
-
-void flush_want(struct node *node)
-{
-    node->upkeep->flush->is_wanted = true;
 }
 
 static void flush_run(struct node_background_job *job)
@@ -52,42 +41,17 @@ static void flush_run(struct node_background_job *job)
     FAILPOINT("flush.end");
 }
 
-static void group_durable(struct group *group)
-{
-    struct slot_upkeep *upkeep = upkeep_of(group);
-    assert(upkeep->flushing <= group->applied);
-    if (upkeep->flushing > group->durable_applied) {
-        group->durable_applied = upkeep->flushing;
-        group_dirty(group);
-        group_touch(group);
-    }
-    upkeep->flushing = 0;
-    if (group->durable_applied == group->applied)
-        list_remove(&group->undurable);
-    raft_log_continue(group);
-}
-
 static void flush_done(struct node_background_job *job)
 {
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
-    struct list *undurable = &job->node->undurable;
     assert(flush->is_busy);
     flush->is_busy = false;
     if (flush->err == ERR_DISK_FULL) {
         log_every(60000, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
                   "detail=%s", LOG_QUOTED(flush->why.text));
-        flush->is_wanted = true;
         flush->retry_ms = job->node->now_ms + NODE_SECOND_MS;
-        return;
-    }
-    if (flush->err != OK) {
+    } else if (flush->err != OK) {
         node_fail(job->node, flush->err, flush->why.text);
-        return;
-    }
-    for (struct list *item = undurable->next; item != undurable;) {
-        struct group *group = CONTAINER_OF(item, struct group, undurable);
-        item = item->next;
-        group_durable(group);
     }
 }
 
@@ -99,22 +63,12 @@ static void flush_forget(struct node_background_job *job)
 void flush_tick(struct node *node)
 {
     struct flush *flush = node->upkeep->flush;
-    if (list_is_empty(&node->undurable)) {
-        flush->since_ms = node->now_ms;
-        flush->is_wanted = false;
+    bool is_due = flush->retry_ms != 0 ? node->now_ms >= flush->retry_ms : store_is_flush_due(node->store);
+    if (flush->is_busy || !is_due)
         return;
-    }
-    bool is_due =
-        flush->is_wanted || store_is_flush_due(node->store) || node->now_ms - flush->since_ms >= NODE_FLUSH_MS;
-    if (flush->is_busy || !is_due || node->now_ms < flush->retry_ms)
-        return;
-    for (struct list *item = node->undurable.next; item != &node->undurable; item = item->next) {
-        struct group *group = CONTAINER_OF(item, struct group, undurable);
-        upkeep_of(group)->flushing = group->applied;
-    }
-    flush->is_wanted = false;
+
     flush->is_busy = true;
-    flush->since_ms = node->now_ms;
+    flush->retry_ms = 0;
     flush->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_FLUSH, .run = flush_run, .done = flush_done, .forget = flush_forget};
     background_submit(node, &flush->job);

@@ -2,9 +2,8 @@
 /* Removes old entries from a slot's Raft log. Each replica does this independently.
  *
  * A replica keeps the largest of: log_keep_applied entries before the applied index, all entries of the last
- * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries whose rows are not flushed yet
- * always stay (rule R12 in src/raft/README.md), because they must be applied again after a crash. Entries that an
- * install needs stay too, until the log reaches twice the upper bound.
+ * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries that are not applied yet
+ * always stay. Entries that an install needs stay too, until the log reaches twice the upper bound.
  *
  * All slots share the log files. When the files are much larger than the entries still in them, the entries in the
  * oldest file are removed early, so that the file can be deleted. Otherwise a quiet slot would keep that file for
@@ -57,7 +56,7 @@ void raft_log_reset(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
     upkeep->samples_count = 0;
     upkeep->raft_log.blocked_by = NULL;
-    upkeep->log_bytes = upkeep->flushing = upkeep->commit = upkeep->damaged = 0;
+    upkeep->log_bytes = upkeep->commit = upkeep->damaged = 0;
 }
 
 uint64_t raft_log_bytes(const struct group *group)
@@ -144,9 +143,9 @@ static raft_index limit_target(const struct group *group, raft_index to, const c
 {
     *ret_why = NULL;
     raft_index pin = sender_pin(group);
-    if (to > group->durable_applied) {
-        to = group->durable_applied;
-        *ret_why = "not_durably_applied";
+    if (to > group->applied) {
+        to = group->applied;
+        *ret_why = "not_applied";
     }
     if (to > pin) {
         to = pin;
@@ -189,7 +188,7 @@ static void remove_configs(struct group *group, raft_index to)
 static bool compact_through(struct group *group, raft_index to, raft_index least)
 {
     assert(!raft_log_is_compacting(group) && !is_replaced(group));
-    assert(to <= group->durable_applied);
+    assert(to <= group->applied);
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
     raft_term term = to < group->base.index + least ? 0 : raft_term_at(group->raft, to);
@@ -205,7 +204,7 @@ static bool compact_through(struct group *group, raft_index to, raft_index least
 void raft_log_remove_applied(struct group *group, struct store_batch *batch)
 {
     assert(!raft_log_is_compacting(group));
-    raft_index to = group->durable_applied;
+    raft_index to = group->applied;
     raft_term term = to <= group->base.index ? 0 : raft_term_at(group->raft, to);
     if (term != 0) {
         store_compact_prefix(batch, group->slot, to, term);
@@ -214,18 +213,14 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
 }
 
 /* If the log files are too large and this slot has entries in the oldest file, returns the index of the last such
- * entry, for compaction. Otherwise returns 0. If the entries cannot be removed yet, returns 0 and requests a flush; if
- * a flush cannot help, it has the entries copied to the newest file instead. */
+ * entry, for compaction. Otherwise returns 0. If the entries cannot be removed yet, returns 0 and has them copied to
+ * the newest file instead. */
 static raft_index find_old(struct group *group)
 {
     const char *why;
     raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
     if (old == 0 || (!is_replaced(group) && limit_target(group, old, &why) >= old))
         return old;
-    if (!is_replaced(group) && old > group->durable_applied && old <= group->applied) {
-        flush_want(group->node);
-        return 0;
-    }
     disk_move_log(group->node, group->slot);
     return 0;
 }
@@ -262,8 +257,6 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* compact even a few entries */
     uint64_t least = old != 0 || is_large ? 0 : group->node->options.log_min_keep / 4;
     least = least < NODE_COMPACT_MIN_ENTRIES ? least + 1 : NODE_COMPACT_MIN_ENTRIES;
-    if (target > group->durable_applied && target >= group->base.index + least)
-        flush_want(group->node);
     bool is_owed = !compact_through(group, to, least) && target >= group->base.index + least;
     owed_set(&upkeep_of(group)->raft_log, group->node->now_ms, is_owed ? why : NULL);
 }
@@ -331,8 +324,6 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_
         return "raft_log";
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
-    if (group->durable_applied < to)
-        flush_want(group->node);
     if (compact_through(group, limit_target(group, to, &why), 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;
@@ -377,7 +368,7 @@ static void answer(struct group *group, struct node_call *call, const char *why)
 {
     struct node_admin_item *item = &call->admin->items[0];
     item->first_after = group->base.index + 1;
-    item->applied = group->durable_applied;
+    item->applied = group->applied;
     if (why == NULL && item->first_after == item->first_before)
         why = "nothing_to_do";
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", why == NULL ? "" : why);
@@ -398,10 +389,6 @@ void raft_log_continue(struct group *group)
         if (why != NULL || call->priv.index <= group->base.index) {
             answer(group, call, why);
             continue;
-        }
-        if (call->priv.index > group->durable_applied && call->priv.index <= group->applied) {
-            flush_want(node);
-            return;
         }
         raft_index to = limit_target(group, call->priv.index, &why);
         if (!compact_through(group, to, 1)) {

@@ -26,7 +26,6 @@ struct slot_upkeep {
     struct list compacts;  /* COMPACT calls that wait for the disk */
 
     raft_index commit;      /* log_retention.c: the last commit index that was written */
-    raft_index flushing;    /* flush.c: applied index when the running flush began; 0: none */
     uint64_t current_ms;    /* when current.c last recorded that the replica is up to date; 0: not since the start */
     uint64_t generation_ms; /* when dedup_generation.c last checked the slot */
     uint64_t future_ms;     /* since when the newest dedup generation has been dated in the future; 0: it is not */
@@ -52,7 +51,7 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
     return &group->node->upkeep->slots[group->slot];
 }
 
-struct flush *flush_new(uint64_t now_ms);
+struct flush *flush_new(void);
 void flush_free(struct flush *flush); /* no background work may be open */
 
 struct expiry *expiry_new(uint32_t slots);

@@ -8,14 +8,14 @@
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms)
+struct upkeep *upkeep_new(uint32_t slots)
 {
     struct upkeep *upkeep = alloc_zero(sizeof(*upkeep));
     upkeep->slots = alloc_array(slots, sizeof(struct slot_upkeep));
     upkeep->slots_count = slots;
     for (uint32_t i = 0; i < slots; i++)
         list_init(&upkeep->slots[i].compacts);
-    upkeep->flush = flush_new(now_ms);
+    upkeep->flush = flush_new();
     upkeep->expiry = expiry_new(slots);
     upkeep->rule_copies = rule_copies_new(slots);
     upkeep->consumer_lag = consumer_lag_new();

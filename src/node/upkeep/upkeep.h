@@ -17,7 +17,7 @@ struct group;
 struct store_batch;
 struct upkeep;
 
-struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms);
+struct upkeep *upkeep_new(uint32_t slots);
 void upkeep_free(struct upkeep *upkeep); /* no background work may be open */
 void upkeep_second(struct node *node);
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
@@ -32,8 +32,7 @@ struct command;
 /* Like upkeep_check_delete, for any command. */
 MUST_USE enum err upkeep_check_command(const struct group *group, const struct command *command, struct why *why);
 
-/* ---- rows of applied entries ------------------------------------------------------------------ */
-void flush_want(struct node *node); /* requests a flush, which makes all applied entries durable */
+/* ---- rows in memory --------------------------------------------------------------------------- */
 void flush_tick(struct node *node);
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
@@ -47,7 +46,7 @@ void raft_log_continue(struct group *group);
 void raft_log_save_commit(struct group *group);
 /* The log was replaced: forgets the ages and sizes of its entries. */
 void raft_log_reset(struct group *group);
-/* Adds to batch the removal of all entries that are durably applied. Call raft_log_reset after it. */
+/* Adds to batch the removal of all applied entries. Call raft_log_reset after it. */
 void raft_log_remove_applied(struct group *group, struct store_batch *batch);
 /* Starts to remove the entries through `to`, which must be applied. With waits_for_members, first waits until the
  * members that are up have received them. Returns NULL once the entries are removed. Otherwise returns a static

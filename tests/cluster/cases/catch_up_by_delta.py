@@ -32,7 +32,6 @@ def run(context):
     client, third = context.client(cluster), cluster.node(3)
     slot = fill(client, cluster)
     cluster.settle()
-    cluster.wait_saved(third)  # a delta begins at what the node has stored
     before = cluster.slot(third, slot)["applied_index"]
     third.kill()
     for node in cluster.others(third):  # both know the new leader, so the delete does not go to the killed one

@@ -57,7 +57,6 @@ def expect_same_keys(cluster, third, foreign):
 
 def by_age_alone(context, cluster, behind):
     """Node 3 is down and all records are old. Records that it needs are kept."""
-    cluster.wait_saved(behind.third)  # a kill removes rows of the last minutes, which may be below the new floor
     behind.leave().miss()
     context.collected += cluster.deletes(behind.staying[0])
 
@@ -104,7 +103,6 @@ def run(context):
         seq = 10 + 2 * round_number  # a deleted interval and a delete record that node 3 has, for plant
         behind.delete(behind.channels[0], {"seqs": [seq]})
         cluster.settle()
-        cluster.wait_saved(behind.third)
         behind.leave().miss(full=True)
         foreign = plant(context, behind)
         behind.third.start().wait_ready()

@@ -253,7 +253,6 @@ def run(context):
     cluster.settle()
     expect_equal(content(node, "linearizable"), content(cluster.node(3), "local"), "by the log")
     backup = back_up(context, cluster.nodes)
-    cluster.wait_saved(cluster.node(3))  # a delta begins at what the node has stored
     cluster.node(3).kill()
     content(node, "linearizable")  # then it knows the new leaders, and sends no delete to the killed one
     delete_limits(node)

@@ -122,8 +122,7 @@ def expect_sound(nodes, text):
 
 
 def between_batches(context, cluster, behind):
-    """Node 3 is killed after some batch of rows, several times. This also loses the batches before it that are not
-    flushed, so only the simulator can show a command that is split into two."""
+    """Node 3 is killed after some batch of rows, several times. Each batch must have whole commands."""
     load = context.load(cluster, {"W1": 1, "W2": 3}, rate=120)
     for _ in range(BATCHES):
         behind.third.kill()

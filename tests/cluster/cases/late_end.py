@@ -65,7 +65,6 @@ def end_without_digest(cluster, behind):
     behind.batch(channel, 10)
     cluster.settle()
     lost = behind.client.read(cluster.node(1), channel, 1, None, 1000)["messages"][-2][0]
-    cluster.wait_saved(third)
     behind.leave()
     rows.edit(third, cluster.slot_count, "lose", "messages", channel, lost)
     behind.miss().third.start().wait_ready(40)

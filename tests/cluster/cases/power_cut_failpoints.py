@@ -2,9 +2,10 @@
 """The power of a node is cut at a critical moment: before a memtable is written, between chunks of a full
 copy, around its last batch, during a log compaction, or between a synced batch and the update of the
 promise file. The node recovers, or reports that it lost data that it had promised to keep."""
+import contextlib
 import time
 
-from tests.lib import faults, happens
+from tests.lib import Failure, faults, happens
 from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, wait_until
 
@@ -15,6 +16,7 @@ SETTINGS = {"cluster": SNAP, "storage": {"memory_bytes": "8MiB", "soft_free_byte
 INSTALL = ["receiver.marked", "receiver.wrote", "install.last", "install.written", "install.synced", "receiver.durable"]
 ALWAYS = [
     "store.flush",
+    "store.half_flushed",
     "compact.begin",
     "compact.synced",
     "promise.page",
@@ -44,6 +46,9 @@ def cut_at(context, cluster, behind, disks, name):
     def there():
         if name.startswith("compact"):
             cluster.admin("/v1/admin/log:compact", {}, among=behind.staying)
+        if "flush" in name and name.startswith("store"):
+            with contextlib.suppress(Failure):  # the node is still starting, or already has a compaction
+                cluster.admin("/v1/admin/compactions", {}, among=[third], timeout=2)
         return third.failed_at() == name or not third.is_running()
 
     happens(there, 10)

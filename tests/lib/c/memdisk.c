@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A disk in memory. Every row keeps its older versions until the next flush, and `changes` lists
- * all writes in order. A crash undoes them from the end of the list, and writes logged batches again. Read from the
+ * all writes in order. A crash undoes them from the end of the list. Read from the
  * start, the list shows which old versions can be freed: those that are flushed and that no reader
  * needs. This costs one step per written row. */
 #include "memdisk_internal.h"
@@ -34,13 +34,6 @@ static void drop_leftovers(struct memdisk *disk, uint64_t seq)
         free((void *)disk->leftovers[--disk->leftovers_count].key.data);
 }
 
-static void drop_batches(struct memdisk *disk)
-{
-    for (uint32_t i = 0; i < disk->batches_count; i++)
-        buf_done(&disk->batches[i].operations);
-    disk->batches_count = disk->synced_count = 0;
-}
-
 void memdisk_free(struct memdisk *disk)
 {
     if (disk == NULL)
@@ -49,8 +42,7 @@ void memdisk_free(struct memdisk *disk)
     for (int i = 0; i < STORE_FAMILIES; i++)
         memtable_done(&disk->tables[i]);
     free(disk->changes);
-    drop_batches(disk);
-    free(disk->batches);
+    free(disk->batch_ends);
     drop_leftovers(disk, 0);
     free(disk->leftovers);
     buf_done(&disk->doubtful);
@@ -98,7 +90,8 @@ void memdisk_mark_flushed(struct memdisk *disk)
 {
     disk->flushed_seq = disk->seq;
     disk->syncs++;
-    drop_batches(disk);
+    disk->flushed_batches += disk->batches_count;
+    disk->batches_count = disk->synced_count = 0;
     memdisk_settle(disk);
 }
 
@@ -129,46 +122,41 @@ void memfile_settle(struct memfile *file, bool keep)
     buf_append_bytes(to, buf_bytes(from));
 }
 
-static bool is_at_risk(const struct memdisk *disk, uint32_t batch)
+/* The seq of the last row, if the write-ahead log had only its first `count` batches. */
+static uint64_t seq_after(const struct memdisk *disk, uint32_t count)
 {
-    return !disk->batches[batch].is_logged || batch >= disk->synced_count;
-}
-
-/* Number of batches up to the one after which `keep` of those at risk have been written. */
-static uint32_t end_of_kept(const struct memdisk *disk, int64_t keep)
-{
-    uint32_t end = 0;
-    for (; end < disk->batches_count && (keep > 0 || !is_at_risk(disk, end)); end++)
-        keep -= is_at_risk(disk, end);
-    return end;
+    return count == 0 ? disk->flushed_seq : disk->batch_ends[count - 1];
 }
 
 uint32_t memdisk_unsynced_batches(struct memdisk *disk)
 {
-    uint32_t count = 0;
     mutex_lock(&disk->lock);
-    for (uint32_t i = 0; i < disk->batches_count; i++)
-        count += is_at_risk(disk, i);
+    uint32_t count = disk->batches_count - disk->synced_count;
     mutex_unlock(&disk->lock);
     return count;
 }
 
-/* The first `flushed` batches are in tables, and the logged ones among the first `logged`. A failed write with an
- * unknown result comes last. */
-static void crash_at(struct memdisk *disk, uint32_t flushed, uint32_t logged)
+/* Keeps up to `count` batches of the write-ahead log, and writes them to a table as the next start would. A failed
+ * write with an unknown result comes last. */
+static void recover(struct memdisk *disk, uint64_t count)
 {
     assert(!disk->is_open && list_is_empty(&disk->pins));
-    bool is_whole = flushed == disk->batches_count || logged == disk->batches_count;
-    uint64_t end = flushed == 0 ? disk->flushed_seq : disk->batches[flushed - 1].end;
-    if (end < disk->seq) /* a removal may be among what is lost */
-        buf_clear(&disk->bad.covered);
-    undo_to(disk, end);
-    for (uint32_t i = flushed; i < logged; i++)
-        memdisk_apply(disk, buf_bytes(&disk->batches[i].operations));
-    if (is_whole)
+    if (count < disk->batches_count) {
+        disk->batches_count = (uint32_t)count;
+        buf_clear(&disk->bad.covered); /* a removal may be among what is lost */
+        undo_to(disk, seq_after(disk, disk->batches_count));
+    } else {
         memdisk_apply(disk, buf_bytes(&disk->doubtful));
+    }
     buf_clear(&disk->doubtful);
     memdisk_mark_flushed(disk);
+}
+
+void memdisk_cut_wal(struct memdisk *disk, uint32_t keep)
+{
+    mutex_lock(&disk->lock);
+    recover(disk, keep);
+    mutex_unlock(&disk->lock);
 }
 
 void memdisk_crash(struct memdisk *disk, int64_t keep)
@@ -178,10 +166,7 @@ void memdisk_crash(struct memdisk *disk, int64_t keep)
     unsigned part = (unsigned)(disk->seq % 3);
     if (!is_kill && disk->seq % 2 == 0)
         memlog_reorder(disk);
-    if (is_kill)
-        crash_at(disk, disk->batches_count * part / 2, disk->batches_count);
-    else
-        crash_at(disk, end_of_kept(disk, keep), disk->synced_count);
+    recover(disk, is_kill ? disk->batches_count : disk->synced_count + (uint64_t)keep);
     memlog_crash(disk, is_kill ? 100 : part * 50);
     memfile_settle(&disk->promise, is_kill);
     mutex_unlock(&disk->lock);
@@ -195,19 +180,6 @@ uint64_t memdisk_syncs(struct memdisk *disk)
     return syncs;
 }
 
-static bool is_durable(const struct memdisk *disk, uint64_t seq)
-{
-    uint32_t low = 0, high = disk->batches_count; /* the first batch that ends at seq or later */
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (disk->batches[middle].end < seq)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return seq <= disk->flushed_seq || !is_at_risk(disk, low);
-}
-
 bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct bytes key, struct buf *ret)
 {
     mutex_lock(&disk->lock);
@@ -215,7 +187,7 @@ bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct 
     const struct version *version = NULL;
     if (node != NULL && bytes_is_equal(memtable_key(node), key))
         version = node->newest;
-    while (version != NULL && !is_durable(disk, version->seq))
+    while (version != NULL && version->seq > seq_after(disk, disk->synced_count))
         version = version->older;
     bool is_there = version != NULL && !version->is_delete;
     buf_clear(ret);
@@ -249,7 +221,7 @@ static void wipe_database(struct memdisk *disk)
     drop_leftovers(disk, 0);
     disk->seq = disk->flushed_seq = 0;
     disk->changes_start = disk->changes_count = 0;
-    drop_batches(disk);
+    disk->flushed_batches = disk->batches_count = disk->synced_count = 0;
     disk->has_database = false;
     buf_clear(&disk->doubtful);
     clear_bad(disk);
@@ -299,6 +271,7 @@ struct memdisk *memdisk_clone(struct memdisk *disk)
         }
     }
     copy->flushed_seq = copy->seq;
+    copy->flushed_batches = disk->flushed_batches + disk->batches_count;
     copy->has_database = disk->has_database;
     copy_file(&copy->promise, &disk->promise);
     memlog_copy(copy, disk);
@@ -313,6 +286,7 @@ void memdisk_take_promise(struct memdisk *disk, struct memdisk *from)
     memdisk_wipe_promise(disk);
     mutex_lock(&from->lock);
     copy_file(&disk->promise, &from->promise);
+    disk->flushed_batches = MAX(disk->flushed_batches, from->flushed_batches + from->batches_count);
     mutex_unlock(&from->lock);
 }
 

@@ -25,17 +25,19 @@ struct memdisk *memdisk_clone(struct memdisk *disk);
 void memdisk_wipe(struct memdisk *disk);          /* removes everything */
 void memdisk_wipe_database(struct memdisk *disk); /* keeps the promise file */
 void memdisk_wipe_promise(struct memdisk *disk);  /* keeps the database */
-/* Replaces the promise file by that of another disk. With an older clone this gives a database
- * that has lost the end of its log. */
+/* Replaces the promise file by that of another disk. With an older clone this gives a store that has lost the end of
+ * its Raft log. The database gets the other's number of batches, or the store would refuse to open because of its rows. */
 void memdisk_take_promise(struct memdisk *disk, struct memdisk *from);
 
 /* ---- crashes -------------------------------------------------------------------------------- */
 enum { MEMDISK_KEEP_ALL = -1 };
-/* Number of batches that a power cut can remove (enum engine_write). */
+/* Number of batches that a power cut can remove. */
 uint32_t memdisk_unsynced_batches(struct memdisk *disk);
 /* A power cut: the first `keep` unsynced batches survive, but no unsynced data of the promise
- * file. MEMDISK_KEEP_ALL: as after a kill of the process, only unlogged batches are lost, and not all of them. */
+ * file. MEMDISK_KEEP_ALL: as after a kill of the process, nothing is lost. */
 void memdisk_crash(struct memdisk *disk, int64_t keep);
+/* Of the batches since the last flush, only the first `keep` remain, even if later ones were synced. */
+void memdisk_cut_wal(struct memdisk *disk, uint32_t keep);
 /* Number of flushes and synced writes. Only these change what memdisk_get_durable returns. */
 uint64_t memdisk_syncs(struct memdisk *disk);
 /* Returns the value of a row after a power cut now, without unsynced batches. False: there is none. */

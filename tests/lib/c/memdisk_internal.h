@@ -9,13 +9,6 @@
 #include "memtable.h"
 #include "sys/thread.h"
 
-/* A batch that was written after the last flush. */
-struct written {
-    uint64_t end;          /* seq of its last row */
-    bool is_logged;        /* in the write-ahead log */
-    struct buf operations; /* owned; of a logged batch, in the format of memengine.c */
-};
-
 /* A written version. It may have to be undone while it is not flushed. Older versions can be
  * freed when no reader needs them. */
 struct change {
@@ -72,9 +65,10 @@ struct memdisk {
      * only for readers. */
     struct change *changes;
     size_t changes_start, changes_count, changes_capacity;
-    struct written *batches; /* owned */
+    uint64_t flushed_batches; /* the number of the last batch in a table */
+    uint64_t *batch_ends;     /* owned; for each batch in the write-ahead log, the seq of its last row */
     uint32_t batches_count, batches_capacity;
-    uint32_t synced_count; /* logged ones among so many batches survive each crash */
+    uint32_t synced_count; /* so many of them survive a power cut */
     uint64_t syncs;
     struct list pins; /* of memdisk_pin, by seq */
     bool has_database, is_open, refuse_log;

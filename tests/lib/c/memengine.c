@@ -232,14 +232,12 @@ void memdisk_apply(struct memdisk *disk, struct bytes operations)
     }
 }
 
-static void note_batch(struct memdisk *disk, struct bytes operations, enum engine_write how)
+static void note_batch(struct memdisk *disk, bool sync)
 {
-    disk->batches = alloc_grow(disk->batches, disk->batches_count, &disk->batches_capacity, sizeof(*disk->batches));
-    struct written *batch = &disk->batches[disk->batches_count++];
-    *batch = (struct written){.end = disk->seq, .is_logged = how != ENGINE_UNLOGGED};
-    if (batch->is_logged)
-        buf_append_bytes(&batch->operations, operations);
-    if (how == ENGINE_SYNCED) {
+    disk->batch_ends =
+        alloc_grow(disk->batch_ends, disk->batches_count, &disk->batches_capacity, sizeof(*disk->batch_ends));
+    disk->batch_ends[disk->batches_count++] = disk->seq;
+    if (sync) {
         disk->synced_count = disk->batches_count;
         disk->syncs++;
     }
@@ -265,27 +263,35 @@ enum err memdisk_begin_write(struct memdisk *disk, bool sync, struct why *why)
     return OK;
 }
 
-static enum err write_locked(struct memdisk *disk, struct bytes operations, enum engine_write how, struct why *why)
+static enum err write_locked(struct memdisk *disk, struct bytes operations, bool sync, struct why *why)
 {
     bool is_first = !disk->writes_fail;
-    enum err err = memdisk_begin_write(disk, how == ENGINE_SYNCED, why);
-    if (err == ERR_DISK_FAILED && is_first && disk->free_bytes > 0 && disk->fail_outcome == MEMDISK_PRESENT &&
-        how != ENGINE_UNLOGGED)
+    enum err err = memdisk_begin_write(disk, sync, why);
+    if (err == ERR_DISK_FAILED && is_first && disk->free_bytes > 0 && disk->fail_outcome == MEMDISK_PRESENT)
         buf_append_bytes(&disk->doubtful, operations);
     if (err != OK)
         return err;
     memdisk_apply(disk, operations);
-    note_batch(disk, operations, how);
+    note_batch(disk, sync);
     return OK;
 }
 
-static enum err memory_write(struct engine *engine, struct engine_batch *batch, enum engine_write how, struct why *why)
+static enum err memory_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     mutex_lock(&disk->lock);
-    enum err err = write_locked(disk, buf_bytes(operations_of(batch)), how, why);
+    enum err err = write_locked(disk, buf_bytes(operations_of(batch)), sync, why);
+    if (err == OK && sync)
+        atomic_store(&engine->synced_batch, disk->flushed_batches + disk->batches_count);
     mutex_unlock(&disk->lock);
     return err;
+}
+
+static enum err memory_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why)
+{
+    (void)why;
+    *ret_number = disk_of(engine)->flushed_batches + disk_of(engine)->batches_count;
+    return OK;
 }
 
 /* ---- reads ------------------------------------------------------------------------------------- */
@@ -679,7 +685,7 @@ static enum err open_locked(struct memdisk *disk, struct why *why)
     disk->writes_fail = disk->reads_fail = disk->promise_fails = disk->is_stopped = false;
     if (disk->doubtful.len > 0) {
         memdisk_apply(disk, buf_bytes(&disk->doubtful));
-        note_batch(disk, buf_bytes(&disk->doubtful), ENGINE_LOGGED);
+        note_batch(disk, false);
         buf_clear(&disk->doubtful);
     }
     return OK;
@@ -785,6 +791,7 @@ static const struct engine_ops memory_ops = {
     .batch_delete = memory_batch_delete,
     .batch_delete_range = memory_batch_delete_range,
     .write = memory_write,
+    .read_last_batch = memory_read_last_batch,
     .snapshot_new = memory_snapshot_new,
     .snapshot_free = memory_snapshot_free,
     .get = memory_get,

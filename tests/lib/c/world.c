@@ -178,6 +178,8 @@ void machine_store_options(const struct machine *machine, struct store_options *
     ret->node_id = machine->name;
     ret->slot_count = machine->world->slots;
     ret->boot_id = machine->world->options.suspects_log ? 0 : 1;
+    if (machine->dir == NULL)
+        ret->memtable_bytes = 32 << 10; /* so that the few rows of a test make flushes due */
 }
 
 enum err machine_open_store(struct machine *machine, bool accept_short_log, struct why *why)
@@ -304,7 +306,7 @@ void world_stop(struct world *world, node_id id)
     node_drain(world_node(world, id));
     struct machine *machine = &world->machines[id];
     if (world_run_until(world, DRAIN_MS, is_drained, machine) &&
-        store_flush(machine->store, NULL) != OK) /* RocksDB does it when it is closed */
+        store_flush(machine->store, NULL) != OK) /* as lethed does at a clean stop */
         world_note(world, "node %llu cannot write its rows", LLU(id));
     world_crash(world, id, MEMDISK_KEEP_ALL);
 }

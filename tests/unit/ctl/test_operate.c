@@ -198,7 +198,7 @@ START_TEST(test_plain_words)
                   "{\"id\":\"c\",\"kind\":\"compaction\",\"state\":\"done\",\"progress\":1,\"items\":"
                   "[{\"family\":\"users\",\"bytes_before\":2048,\"bytes_after\":512,\"result\":\"ok\"}]}"},
                  {"GET /v1/deletes/3-7/certificate",
-                  "{\"code\":\"conflict\",\"detail\":\"node 1 (not_durably_applied), node 2 (new_code) (disk\"}", 409},
+                  "{\"code\":\"conflict\",\"detail\":\"node 1 (write_ahead_log), node 2 (new_code) (disk\"}", 409},
                  {"POST /v1/admin/log:compact",
                   "{\"items\":[{\"slot\":0,\"node\":1,\"first_index_before\":1,\"first_index_after\":9},"
                   "{\"slot\":1,\"node\":1,\"first_index_before\":1,\"first_index_after\":3},"
@@ -213,7 +213,7 @@ START_TEST(test_plain_words)
                                 "DATA   SIZE BEFORE  AFTER  RESULT\n"
                                 "users      2.0 KiB  512 B  ok\n");
     ck_assert_int_eq(PROBE(&probe, "certificate", "get", "3-7"), CTL_REFUSED);
-    ck_assert(probe_told(&probe, "node 1 (it is writing recent changes to its disk), node 2 (new_code) (disk\n"));
+    ck_assert(probe_told(&probe, "node 1 (it is replacing its write-ahead log), node 2 (new_code) (disk\n"));
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_OK);
     ck_assert_str_eq(probe.out,
                      "removed 10 entries from the Raft logs of 1 node; skipped logs of node 3 (it is down)\n");

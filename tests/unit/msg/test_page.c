@@ -227,6 +227,8 @@ END_TEST
 START_TEST(flipped_bits_are_found)
 {
     for (int family = STORE_MESSAGES; family <= STORE_DEDUP; family++) {
+        if (family == STORE_INDEXES) /* these messages have no edit and no ttl */
+            continue;
         struct rig rig = {0};
         rig_open_memory(&rig);
         for (int i = 0; i < 9; i++) {

@@ -411,41 +411,6 @@ START_TEST(a_copy_that_stalls_makes_purge_and_repair_overdue)
 }
 END_TEST
 
-/* A compaction waits for a flush, which ends after the Raft core has accepted an install, and before the next turn. */
-START_TEST(a_flush_ends_while_an_install_begins)
-{
-    node_id leader;
-    struct world *world = short_world(12, 3, &leader);
-    struct machine *peer = &world->machines[follower_of(leader)];
-    struct test_call compact, full_sync;
-    world_run(world, 2000);
-    peer->is_background_stalled = true;
-    send_many(world, leader, 5);
-    world_run(world, 200);
-    ck_assert_int_eq(test_call_admin(world, peer->id, &compact, 0, NODE_CALL_COMPACT, 0, false, 5000), OK);
-    world_run(world, 300);
-    struct group *group = &peer->node->groups[0];
-    ck_assert(!compact.is_done && group->durable_applied < group->applied);
-
-    ck_assert_int_eq(test_call_admin(world, leader, &full_sync, 0, NODE_CALL_FULL_SYNC, peer->id, false, 5000), OK);
-    peer->is_paused = true;
-    world_run(world, 300);
-    peer->is_paused = peer->is_background_stalled = false;
-    ck_assert_uint_eq(link_deliver(world, leader, peer->id, RAFT_INSTALL, 1, false), 1);
-    ck_assert(machine_background(peer));
-    ck_assert_int_eq(group->state, REPLICA_NORMAL);
-    ck_assert_uint_eq(group->durable_applied, group->applied);
-
-    world_run(world, 3000);
-    ck_assert_int_eq(compact.call.err, OK);
-    ck_assert_uint_eq(metrics_of(world, peer->id).full_syncs_total, 1);
-    expect_equal(world);
-    test_call_done(&compact);
-    test_call_done(&full_sync);
-    world_free(world);
-}
-END_TEST
-
 /* A full copy removes a row that no other replica has. */
 START_TEST(an_operator_requests_a_full_install)
 {
@@ -1202,8 +1167,8 @@ Suite *suite_catchup(void)
         a_replica_below_the_floor_gets_a_full_install, delete_records_stay_until_every_member_has_applied_them,
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, a_copy_that_stalls_makes_purge_and_repair_overdue,
-        an_operator_requests_a_full_install, a_flush_ends_while_an_install_begins, lost_chunks_are_sent_again,
-        chunks_on_a_slow_link_are_sent_once, writes_continue_during_an_install, an_install_survives_a_change_of_leader,
+        an_operator_requests_a_full_install, lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
+        writes_continue_during_an_install, an_install_survives_a_change_of_leader,
         a_chunk_of_an_ended_install_is_refused, a_repeated_end_of_an_install_leaves_no_work,
         an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
         a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,

@@ -150,37 +150,14 @@ START_TEST(a_write_is_answered_before_later_writes_are_synced)
 }
 END_TEST
 
-START_TEST(the_uptime_of_the_machine_starts_no_flush)
-{
-    struct world_options options;
-    struct node_slot view;
-    world_options_init(&options, 1, 1);
-    options.uptime_ms = 3600000;
-    struct world *world = test_world_of(&options, NULL);
-    (void)test_send(world, 1, "x");
-    world_crash(world, 1, 0);
-    test_start(world, 1);
-    world_run(world, 3000);
-    ck_assert_uint_eq(test_count(world, 1), 1);
-    ck_assert(node_get_slot(world_node(world, 1), 0, &view));
-    ck_assert_uint_lt(view.durable_applied_index, view.applied_index);
-    world_free(world);
-}
-END_TEST
-
 START_TEST(applied_rows_become_durable_without_new_writes)
 {
     struct world *world = test_world(1, NULL);
     struct node_slot view;
     (void)test_send(world, 1, "x");
-    world_run(world, 1300000); /* the time without new rows does not count */
-    (void)test_send(world, 1, "y");
-    world_run(world, 3000);
+    ck_assert_uint_gt(memdisk_unsynced_batches(world->machines[1].disk), 0);
+    world_run(world, 30000);
     ck_assert(node_get_slot(world_node(world, 1), 0, &view));
-    ck_assert_uint_lt(view.durable_applied_index, view.applied_index);
-    world_run(world, 600000);
-    ck_assert(node_get_slot(world_node(world, 1), 0, &view));
-    ck_assert_uint_eq(view.durable_applied_index, view.applied_index);
     ck_assert_uint_eq(view.applied_index, view.last_index);
     ck_assert_uint_eq(view.digest_index, view.applied_index);
     ck_assert_uint_eq(memdisk_unsynced_batches(world->machines[1].disk), 0);
@@ -440,7 +417,6 @@ START_TEST(a_lost_marker_of_a_removal_is_an_error)
     struct world *world = test_world(1, NULL);
     struct node *node = world_node(world, 1);
     struct why fault = {0};
-    list_remove(&node->groups[0].undurable);
     replica_enter(&node->groups[0], REPLICA_REMOVING);
     ck_assert_int_eq(node->boot_again(&node->groups[0], &fault), ERR_CORRUPT);
     ck_assert_msg(strstr(fault.text, "lost the marker") != NULL, "%s", fault.text);
@@ -450,13 +426,12 @@ END_TEST
 
 Suite *suite_single(void)
 {
-    return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
-                      listeners_learn_what_was_applied, a_single_node_continues_after_a_stop,
-                      answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
-                      the_uptime_of_the_machine_starts_no_flush, applied_rows_become_durable_without_new_writes,
-                      the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
-                      the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again,
-                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log,
-                      a_table_that_no_leader_can_have_made_is_ignored,
-                      a_node_does_not_start_with_such_a_table_on_its_disk, a_lost_marker_of_a_removal_is_an_error);
+    return UNIT_SUITE(
+        "single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
+        listeners_learn_what_was_applied, a_single_node_continues_after_a_stop, answered_writes_survive_a_power_cut,
+        a_write_is_answered_before_later_writes_are_synced, applied_rows_become_durable_without_new_writes,
+        the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
+        the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again, a_job_that_reads_the_log_is_not_short,
+        a_node_is_not_ready_before_it_has_applied_its_log, a_table_that_no_leader_can_have_made_is_ignored,
+        a_node_does_not_start_with_such_a_table_on_its_disk, a_lost_marker_of_a_removal_is_an_error);
 }

@@ -71,14 +71,14 @@ void write_noise(struct fixture *f, struct rng *rng, uint32_t kib)
         snprintf(name, sizeof(name), "%08x", (unsigned)rng_next(rng));
         store_put_message(f->batch, i % 16, channel_of(2, name), 1, &row);
     }
-    assert_ok(store_write_applied(f->store, f->batch, &f->why));
+    assert_ok(store_write(f->store, f->batch, false, &f->why));
 }
 
 void set_option(struct fixture *f, const char *name, const char *value)
 {
     struct rocks *rocks = rocks_of(f->store->engine);
     mutex_lock(&rocks->space.switching);
-    ck_assert(rocks_set_options(rocks, 1, &name, &value));
+    ck_assert(rocks_set_options(rocks, ROCKS_DEFAULT, 1, &name, &value));
     mutex_unlock(&rocks->space.switching);
 }
 
@@ -87,7 +87,7 @@ int count_tables(struct fixture *f, int level)
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
     int count = 0;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++)
-        count += rocksdb_livefiles_level(files, i) == level;
+        count += rocks_table_is_in(files, i, ROCKS_DEFAULT) && rocksdb_livefiles_level(files, i) == level;
     rocksdb_livefiles_destroy(files);
     return count;
 }

@@ -18,5 +18,6 @@ Suite *suite_record(void);
 Suite *suite_rocks(void);
 Suite *suite_rows(void);
 Suite *suite_threads(void);
+Suite *suite_wal(void);
 
 #endif

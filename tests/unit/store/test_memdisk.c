@@ -20,14 +20,6 @@ static void put_one(struct fixture *f, uint64_t seq, bool sync)
     fixture_write(f, sync);
 }
 
-static void apply_one(struct fixture *f, uint64_t seq)
-{
-    char text[64];
-    struct row_message row = message_of(seq, text);
-    store_put_message(f->batch, 1, channel_of(2, "c"), seq, &row);
-    assert_ok(store_write_applied(f->store, f->batch, &f->why));
-}
-
 static void crash(struct fixture *f, int64_t keep)
 {
     fixture_close(f);
@@ -72,30 +64,6 @@ START_TEST(empty_synced_batch_makes_all_durable)
     crash(&f, 0);
     ck_assert_str_eq(messages(&f), "1,2");
     fixture_done(&f);
-}
-END_TEST
-
-/* A crash can keep a flushed part of the unlogged rows, and keeps all logged ones. */
-START_TEST(unlogged_rows_survive_up_to_a_flush)
-{
-    static const char *const left[] = {"4", "1,4", "1,2,4", "1,2,4,5"};
-    for (int64_t keep = 0; keep <= 3; keep++) {
-        struct fixture f;
-        fixture_open(&f, ON_MEMORY);
-        apply_one(&f, 1);
-        apply_one(&f, 2);
-        put_one(&f, 4, true);
-        apply_one(&f, 5);
-        ck_assert_uint_eq(memdisk_unsynced_batches(f.disk), 3);
-        crash(&f, keep);
-        ck_assert_str_eq(messages(&f), left[keep]);
-        apply_one(&f, 7);
-        assert_ok(store_flush(f.store, &f.why));
-        ck_assert_uint_eq(memdisk_unsynced_batches(f.disk), 0);
-        crash(&f, 0);
-        ck_assert(strstr(messages(&f), ",7") != NULL);
-        fixture_done(&f);
-    }
 }
 END_TEST
 
@@ -321,8 +289,8 @@ END_TEST
 Suite *suite_memdisk(void)
 {
     return UNIT_SUITE("memdisk", 60, crash_loses_only_an_unsynced_suffix, empty_synced_batch_makes_all_durable,
-                      unlogged_rows_survive_up_to_a_flush, failed_write_has_an_unknown_outcome,
-                      doubtful_batch_needs_those_before_it, failed_read_is_never_an_absence, full_disk_says_so,
-                      a_flipped_bit_is_found_in_every_row, refused_log_is_too_short, clone_is_an_older_state,
+                      failed_write_has_an_unknown_outcome, doubtful_batch_needs_those_before_it,
+                      failed_read_is_never_an_absence, full_disk_says_so, a_flipped_bit_is_found_in_every_row,
+                      refused_log_is_too_short, clone_is_an_older_state,
                       old_versions_are_freed_when_no_reader_needs_them, same_steps_give_the_same_disk);
 }

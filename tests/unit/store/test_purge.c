@@ -168,10 +168,13 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     if (_i == 1)
         snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.manifest);
-    ck_assert_int_eq(rename(kept, path), 0);
-    ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
-    ck_assert_str_eq(purge(&f, &of_slot), "iterator");
-    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+
+    /* RocksDB may still be deleting files after the last flush, and then takes this one too. */
+    do {
+        ck_assert_int_eq(count_left(&f, &gone), 0);
+        ck_assert_int_eq(link(kept, path), 0);
+    } while (strcmp(purge(&f, &of_slot), "nothing") == 0);
+    unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_purge_done(&of_slot);
     fixture_done(&f);
@@ -196,6 +199,60 @@ START_TEST(writes_during_a_purge_do_not_keep_it_open)
     }
     ck_assert_str_eq(kept, "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_purge_waits_until_the_write_ahead_log_is_gone)
+{
+    struct fixture f;
+    struct planted gone;
+    char *error = NULL;
+    const char *kept;
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &gone, 3);
+    remove_all(&f, 3);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    rocksdb_disable_file_deletions(rocks->db, &error);
+    ck_assert_ptr_null(error);
+
+    /* Old MANIFESTs stay too, but their names sort after that of the log. */
+    struct store_purge without_keys = {0};
+    assert_ok(store_purge(f.store, &without_keys, &kept, &f.why));
+    ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
+    ck_assert_pstr_eq(kept, "write_ahead_log");
+    store_purge_done(&without_keys);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The keys of the delete log sort between those of other families, but are in other tables. */
+START_TEST(removed_delete_records_are_in_no_file)
+{
+    struct fixture f;
+    struct planted reasons;
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &reasons, 3);
+    struct row_delete_record record = {
+        .log_index = 1, .channel = channel_of(2, "a"), .ranges = &(struct range){1, 1}, .ranges_count = 1};
+    record.origin.reason = bytes_of(reasons.payloads[0], PAYLOAD_BYTES);
+    store_put_delete_record(f.batch, 3, &record);
+    remove_all(&f, 3);
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(count_left(&f, &reasons), 1);
+    store_purge_done(&of_slot);
+
+    if (_i == 0)
+        store_remove_delete_record(f.batch, 3, &record);
+    else
+        store_remove_slot_state(f.batch, 3);
+    fixture_write(&f, false);
+    store_purge_add_slot(&of_slot, 3);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(count_left(&f, &reasons), 0);
     store_purge_done(&of_slot);
     fixture_done(&f);
 }
@@ -279,11 +336,11 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
 
     store_put_delete_job(f.batch, 3, NULL, &running);
     store_put_delete_job(f.batch, 3, &running, &ended);
-    assert_ok(store_write_applied(f.store, f.batch, &f.why));
+    assert_ok(store_write(f.store, f.batch, false, &f.why));
     assert_ok(store_purge_add_jobs(f.store, &of_job, 3, 0));
     if (_i == NAME_UNDER_TOMBSTONE) {
         store_remove_delete_job(f.batch, 3, &ended);
-        assert_ok(store_write_applied(f.store, f.batch, &f.why));
+        assert_ok(store_write(f.store, f.batch, false, &f.why));
         assert_ok(store_flush(f.store, &f.why));
     }
     uint64_t newest = newest_table(&f);
@@ -719,12 +776,14 @@ Suite *suite_purge(void)
     Suite *suite = suite_create("purge");
     TCase *tests = tcase_create("purge");
     tcase_add_loop_test(tests, purged_messages_are_in_no_file, 0, 2);
+    tcase_add_loop_test(tests, removed_delete_records_are_in_no_file, 0, 2);
     tcase_add_test(tests, several_ranges_are_purged_from_a_common_table);
     tcase_add_test(tests, a_table_around_the_slot_does_not_block_a_purge);
     tcase_add_test(tests, a_snapshot_keeps_removed_messages);
     tcase_add_test(tests, an_iterator_keeps_removed_messages);
     tcase_add_loop_test(tests, an_old_table_that_nothing_reads_is_removed, 0, 2);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
+    tcase_add_test(tests, a_purge_waits_until_the_write_ahead_log_is_gone);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
     tcase_add_test(tests, a_purge_rewrites_only_the_tables_with_garbage);

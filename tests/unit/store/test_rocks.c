@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that need RocksDB: stored settings, kill -9, damaged logs, range tombstones, and
+/* Tests that need RocksDB: stored settings, kill -9, range tombstones, and
  * statistics. */
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,11 +63,12 @@ START_TEST(all_settings_are_in_force)
         "WAL_size_limit_MB=0",
         "manual_wal_flush=false",
         "atomic_flush=false",
-        "avoid_flush_during_shutdown=false",
         "max_bgerror_resume_count=0",
         "paranoid_checks=true",
         "max_open_files=-1",
-        "max_background_jobs=2",
+        "max_background_flushes=4",
+        "max_background_compactions=1",
+        "max_total_wal_size=67108864",
         "use_direct_reads=false",
         "use_direct_io_for_flush_and_compaction=false",
         "allow_fallocate=false",
@@ -94,17 +94,21 @@ START_TEST(all_settings_are_in_force)
         "kLZ4Compression:kLZ4Compression:kLZ4Compression",
         "level0_file_num_compaction_trigger=8",
         "max_bytes_for_level_base=268435456",
-        "prefix_extractor=lethe.lookups.2",
+        "prefix_extractor=lethe.lookups.3",
     };
     static const char *const of_table[] = {"checksum=kXXH3", "format_version=5", "whole_key_filtering=false",
                                            "partition_filters=true"};
+    static const char *const of_delete_log[] = {"disable_auto_compactions=false", "max_bytes_for_level_base=4194304",
+                                                "memtable_protection_bytes_per_key=8"};
     const struct {
         const char *head;
         const char *const *lines;
         size_t count;
     } sections[] = {{"[DBOptions]", of_database, ARRAY_LEN(of_database)},
                     {"[CFOptions \"default\"]", of_family, ARRAY_LEN(of_family)},
-                    {"[TableOptions/BlockBasedTable \"default\"]", of_table, ARRAY_LEN(of_table)}};
+                    {"[TableOptions/BlockBasedTable \"default\"]", of_table, ARRAY_LEN(of_table)},
+                    {"[CFOptions \"delete_log\"]", of_delete_log, ARRAY_LEN(of_delete_log)},
+                    {"[TableOptions/BlockBasedTable \"delete_log\"]", of_table, ARRAY_LEN(of_table)}};
     struct fixture f;
     struct buf file = BUF_INIT;
     fixture_open(&f, ON_ROCKS);
@@ -191,103 +195,6 @@ START_TEST(killed_writer_loses_nothing_acknowledged)
 }
 END_TEST
 
-/* ---- damaged logs --------------------------------------------------------------------------------- */
-/* Path of the newest log file. Free it. */
-static char *log_path(struct fixture *f)
-{
-    struct file_names names;
-    char path[700], *found = NULL;
-    snprintf(path, sizeof(path), "%s/db", f->dir);
-    assert_ok(file_list(path, &names, NULL));
-    for (size_t i = names.count; i-- > 0 && found == NULL;) {
-        const char *dot = strrchr(names.items[i], '.');
-        if (dot == NULL || strcmp(dot, ".log") != 0)
-            continue;
-        snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
-        found = strdup(path);
-    }
-    file_names_done(&names);
-    ck_assert_ptr_nonnull(found);
-    return found;
-}
-
-/* Leaves a folder like that of a killed process, with 400 batches in the log. */
-static void leave_log(struct fixture *f)
-{
-    fixture_prepare(f, ON_ROCKS);
-    pid_t child = fork();
-    if (child == 0) {
-        if (fixture_try(f) != OK)
-            _exit(1);
-        for (uint32_t i = 1; i <= 400; i++) {
-            struct raftlog_entry row = entry_of(i, 1, "some bytes of an entry");
-            store_put_entry(f->batch, 1, &row);
-            put_messages(f, 1, channel_of(2, "c"), i, i);
-            if (store_write(f->store, f->batch, true, NULL) != OK)
-                _exit(2);
-        }
-        _exit(0);
-    }
-    int status;
-    ck_assert_int_eq(waitpid(child, &status, 0), child);
-    ck_assert_int_eq(status, 0);
-}
-
-static void flip(const char *path, uint64_t place)
-{
-    int fd = open(path, O_RDWR);
-    uint8_t byte;
-    ck_assert_int_ge(fd, 0);
-    ck_assert_int_eq(pread(fd, &byte, 1, (off_t)place), 1);
-    byte ^= 0x10;
-    ck_assert_int_eq(pwrite(fd, &byte, 1, (off_t)place), 1);
-    close(fd);
-}
-
-/* The rows after it are applied again from the Raft log. */
-START_TEST(a_flipped_bit_inside_the_log_costs_nothing)
-{
-    struct fixture f;
-    uint64_t bytes, base, term, last;
-    leave_log(&f);
-    char *path = log_path(&f);
-    assert_ok(file_size(path, &bytes, NULL));
-    flip(path, bytes / 2);
-    assert_ok(fixture_try(&f));
-    assert_ok(store_log_bounds(f.store, 1, &base, &term, &last));
-    ck_assert_uint_eq(base, 0);
-    ck_assert_uint_eq(last, 400);
-    free(path);
-    fixture_done(&f);
-}
-END_TEST
-
-/* Rows that were not synced may be missing after a power cut. The Raft log has all that was promised. */
-START_TEST(the_newest_log_may_end_early)
-{
-    struct fixture f;
-    struct promise *promise;
-    uint64_t bytes, base, term, last;
-    leave_log(&f);
-    struct store_identity identity = {.node_id = 7, .incarnation = f.options.new_incarnation, .slot_count = 64};
-    struct engine *engine = rocks_new(f.dir);
-    assert_ok(promise_open(engine, &identity, &promise, NULL));
-    promise_set(promise, 1, &(struct promise_row){0, 0, 400, 1});
-    assert_ok(promise_write(promise, NULL));
-    promise_close(promise);
-    engine->ops->close(engine);
-    char *path = log_path(&f);
-    assert_ok(file_size(path, &bytes, NULL));
-    ck_assert_int_eq(truncate(path, (off_t)(bytes * 3 / 4)), 0);
-    assert_ok(fixture_try(&f));
-    assert_ok(store_log_bounds(f.store, 1, &base, &term, &last));
-    ck_assert_uint_eq(last, 400);
-    free(path);
-    fixture_done(&f);
-}
-END_TEST
-
-/* ---- rows that are not logged --------------------------------------------------------------------- */
 /* Applies entries without end, each with two messages and a channel. Says when rows are in a table. */
 static void apply_until_killed(const struct store_options *options, int out)
 {
@@ -303,7 +210,7 @@ static void apply_until_killed(const struct store_options *options, int out)
             store_put_message(f.batch, 1, channel_of(2, "c"), seq, &message);
         }
         store_put_applied(f.batch, 1, &(struct row_applied){i, 1, {0, 0}});
-        if (store_write_applied(f.store, f.batch, NULL) != OK)
+        if (store_write(f.store, f.batch, false, NULL) != OK)
             _exit(2);
         if (i % 1000 == 0 && (store_flush(f.store, NULL) != OK || write(out, &i, 1) != 1))
             _exit(3);
@@ -346,11 +253,11 @@ START_TEST(a_kill_removes_whole_batches)
         assert_ok(store_iter_done(iter));
         ck_assert_uint_eq(seq, 2 * applied.index + (uint64_t)round);
         store_value_done(&value);
-        /* A close writes the rows to a table. */
+        /* A close loses no row. */
         char text[64];
         struct row_message message = message_of(seq + 1, text);
         store_put_message(f.batch, 1, channel_of(2, "c"), seq + 1, &message);
-        assert_ok(store_write_applied(f.store, f.batch, &f.why));
+        assert_ok(store_write(f.store, f.batch, false, &f.why));
         fixture_close(&f);
     }
     fixture_done(&f);
@@ -617,17 +524,16 @@ END_TEST
 
 Suite *suite_rocks(void)
 {
-    Suite *suite = UNIT_SUITE(
-        "rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
-        rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
-        indexes_and_filters_are_inside_the_cache, foreign_database_is_refused, an_interrupted_restore_cannot_be_opened,
-        a_thread_that_must_not_wait_reads_only_what_is_in_memory, a_sleep_between_reads_is_no_slow_disk,
-        files_are_avoided_only_while_slow_reads_take_much_of_the_time, a_thread_that_must_not_wait_reads_no_index);
+    Suite *suite =
+        UNIT_SUITE("rocks", 60, all_settings_are_in_force, rows_are_flushed_near_a_thousand_range_tombstones,
+                   the_store_reports_metrics, indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
+                   an_interrupted_restore_cannot_be_opened, a_thread_that_must_not_wait_reads_only_what_is_in_memory,
+                   a_sleep_between_reads_is_no_slow_disk, files_are_avoided_only_while_slow_reads_take_much_of_the_time,
+                   a_thread_that_must_not_wait_reads_no_index);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);
     tcase_add_loop_test(forking, a_kill_removes_whole_batches, 0, 4);
-    tcase_add_loop_test(forking, the_newest_log_may_end_early, 0, 1);
     suite_add_tcase(suite, forking);
     return suite;
 }

@@ -1,0 +1,328 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The write-ahead log keeps a delete and its record together, although they are in two column families. These tests
+ * damage that log. A store that is closed without a flush has the same files as after a kill. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/rng.h"
+#include "fixture.h"
+#include "store/internal.h"
+#include "store/rocks.h"
+#include "sys/file.h"
+
+enum { SLOT = 1, DELETES = 12 };
+#define ROOM channel_of(2, "room")
+
+/* Opens a store that has the messages 1 to DELETES in a table. */
+static void open_with_messages(struct fixture *f, int engine)
+{
+    fixture_open(f, engine);
+    put_messages(f, SLOT, ROOM, 1, DELETES);
+    assert_ok(store_flush(f->store, &f->why));
+}
+
+/* Applies log entry n, which deletes message n. */
+static void apply_delete(struct fixture *f, uint64_t n, bool sync)
+{
+    const struct row_delete_record record = {
+        .log_index = n, .channel = ROOM, .ranges = &(struct range){n, n}, .ranges_count = 1, .deleted_count = 1};
+    store_remove_messages(f->batch, SLOT, ROOM, n, n);
+    store_put_delete_record(f->batch, SLOT, &record);
+    store_put_applied(f->batch, SLOT, &(struct row_applied){.index = n, .term = 1});
+    fixture_write(f, sync);
+}
+
+/* Checks that exactly the applied deletes have removed their message and have a record. Returns their number. */
+static uint64_t count_whole_deletes(struct fixture *f)
+{
+    struct row_applied applied;
+    struct store_value value;
+    store_last_applied(f->store, SLOT, &applied);
+    store_value_init(&value);
+    for (uint64_t n = 1; n <= DELETES; n++) {
+        struct row_message message;
+        struct row_delete_record record;
+        bool is_applied = n <= applied.index;
+        assert_err(store_get_message(f->store, NULL, SLOT, ROOM, n, &value, &message), is_applied ? ERR_NOT_FOUND : OK);
+        assert_err(store_get_delete_record(f->store, NULL, SLOT, n, &value, &record), is_applied ? OK : ERR_NOT_FOUND);
+    }
+    store_value_done(&value);
+    return applied.index;
+}
+
+/* As RocksDB does when one memtable is full. It also begins a new file of the write-ahead log. */
+static void flush_only(struct fixture *f, enum rocks_column_family cf)
+{
+    struct rocks *rocks = rocks_of(f->store->engine);
+    rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
+    char *error = NULL;
+    rocksdb_flush_cf(rocks->db, options, rocks->handles[cf], &error);
+    ck_assert_msg(error == NULL, "%s", error);
+    rocksdb_flushoptions_destroy(options);
+}
+
+/* The files of the write-ahead log of a closed store, oldest first, with their contents before any damage. */
+struct wal {
+    uint32_t count;
+    char *paths[DELETES + 2];
+    struct buf contents[DELETES + 2];
+};
+
+static void close_and_read_wal(struct fixture *f, struct wal *ret)
+{
+    struct file_names names;
+    char *dir = store_path_in(f->dir, "db");
+    fixture_close(f);
+    *ret = (struct wal){0};
+    assert_ok(file_list(dir, &names, NULL));
+    for (size_t i = 0; i < names.count; i++) {
+        if (strstr(names.items[i], ".log") == NULL)
+            continue;
+        ret->paths[ret->count] = store_path_in(dir, names.items[i]);
+        assert_ok(file_read(ret->paths[ret->count], 1 << 20, &ret->contents[ret->count], NULL));
+        ret->count++;
+    }
+    file_names_done(&names);
+    free(dir);
+}
+
+static void wal_done(struct wal *wal)
+{
+    for (uint32_t i = 0; i < wal->count; i++) {
+        free(wal->paths[i]);
+        buf_done(&wal->contents[i]);
+    }
+}
+
+/* Checks that the store refuses to open, and that this changes nothing: it opens when the log is put back. */
+static void expect_refusal(struct fixture *f, const struct wal *wal, const char *reason)
+{
+    for (int attempt = 0; attempt < 2; attempt++) {
+        f->options.accept_short_log = attempt == 1;
+        assert_err(fixture_try(f), ERR_LOG_TOO_SHORT);
+        ck_assert_msg(strstr(f->why.text, reason) != NULL, "%s", f->why.text);
+        ck_assert_msg(strstr(f->why.text, STORE_RESYNC) != NULL, "%s", f->why.text);
+    }
+    for (uint32_t i = 0; i < wal->count; i++)
+        assert_ok(file_write_atomic(wal->paths[i], buf_bytes(&wal->contents[i]), 0600, NULL));
+    assert_ok(fixture_try(f));
+}
+
+START_TEST(only_the_delete_log_is_in_its_column_family)
+{
+    struct fixture f;
+    open_with_messages(&f, ON_ROCKS);
+    store_put_edit(f.batch, SLOT, ROOM, 2, &(struct row_edit){.log_index = 1});
+    apply_delete(&f, 1, false);
+
+    struct rocks *rocks = rocks_of(f.store->engine);
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
+        int of_delete_log = 0, others = 0;
+        rocksdb_readoptions_t *options = rocks_scan_options_new(NULL);
+        rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(rocks->db, options, rocks->handles[cf]);
+        for (rocksdb_iter_seek_to_first(rows); rocksdb_iter_valid(rows); rocksdb_iter_next(rows)) {
+            char family = rocksdb_iter_key(rows, &(size_t){0})[0];
+            of_delete_log += family == STORE_DELETE_LOG;
+            others += family != STORE_DELETE_LOG && family != STORE_DEFAULT;
+        }
+        rocksdb_iter_destroy(rows);
+        rocksdb_readoptions_destroy(options);
+        ck_assert_int_eq(of_delete_log, cf == ROCKS_DELETE_LOG ? 3 : 0); /* the record, and a row in each index */
+        ck_assert_int_eq(others > 0, cf == ROCKS_DEFAULT);
+    }
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_lost_synced_batch_is_noticed)
+{
+    for (uint32_t keep = 0; keep <= 3; keep++) {
+        struct fixture f;
+        open_with_messages(&f, ON_MEMORY);
+        apply_delete(&f, 1, false);
+        apply_delete(&f, 2, true);
+        apply_delete(&f, 3, false);
+        fixture_close(&f);
+
+        memdisk_cut_wal(f.disk, keep);
+        assert_err(fixture_try(&f), keep < 2 ? ERR_LOG_TOO_SHORT : OK);
+        if (keep >= 2)
+            ck_assert_uint_eq(count_whole_deletes(&f), keep);
+        fixture_done(&f);
+    }
+}
+END_TEST
+
+/* _i is the column family that has the delete in a table. Nothing is synced, so the promise file cannot tell. */
+START_TEST(half_of_a_delete_is_noticed)
+{
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    flush_only(&f, _i);
+    close_and_read_wal(&f, &wal);
+
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    expect_refusal(&f, &wal, "the delete log at");
+    ck_assert_uint_eq(count_whole_deletes(&f), 1);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The newer file brings both column families to the same last batch. */
+START_TEST(a_lost_older_file_is_noticed)
+{
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    flush_only(&f, _i);
+    apply_delete(&f, 2, true);
+    close_and_read_wal(&f, &wal);
+
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    expect_refusal(&f, &wal, "has a gap");
+    ck_assert_uint_eq(count_whole_deletes(&f), 2);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The delete log has no table yet, so no older marker is left over. */
+START_TEST(a_lost_first_file_is_noticed)
+{
+    struct fixture f;
+    struct wal wal;
+    fixture_open(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    flush_only(&f, ROCKS_DEFAULT);
+    apply_delete(&f, 2, true);
+    close_and_read_wal(&f, &wal);
+
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    expect_refusal(&f, &wal, "'delete_log' has a gap");
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* A power cut tears the last batch. Either column family may have been flushed before. */
+START_TEST(the_unsynced_end_may_be_lost)
+{
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    flush_only(&f, _i);
+    apply_delete(&f, 2, true);
+    apply_delete(&f, 3, false);
+    close_and_read_wal(&f, &wal);
+
+    const struct buf *newest = &wal.contents[wal.count - 1];
+    assert_ok(file_write_atomic(wal.paths[wal.count - 1], bytes_of(newest->data, newest->len - 1), 0600, NULL));
+    assert_ok(fixture_try(&f));
+    ck_assert_uint_eq(count_whole_deletes(&f), 2);
+
+    apply_delete(&f, 3, false);
+    fixture_reopen(&f);
+    ck_assert_uint_eq(count_whole_deletes(&f), 3);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+static void damage_file(const char *path, struct bytes contents, struct rng *rng)
+{
+    enum { REMOVE, EMPTY, CUT, FLIP };
+    uint64_t kind = contents.len == 0 ? REMOVE : rng_between(rng, REMOVE, FLIP);
+    if (kind == REMOVE) {
+        assert_ok(file_remove_tree(path, NULL));
+        return;
+    }
+
+    uint8_t *copy = alloc_copy(contents.data, contents.len);
+    size_t at = kind == EMPTY ? 0 : rng_between(rng, 0, contents.len - 1);
+    copy[at] ^= 0x10;
+    assert_ok(file_write_atomic(path, bytes_of(copy, kind == FLIP ? contents.len : at), 0600, NULL));
+    free(copy);
+}
+
+START_TEST(random_damage_splits_no_delete_and_loses_no_synced_one)
+{
+    struct fixture f;
+    struct wal wal;
+    struct rng rng = rng_of((uint64_t)_i);
+    uint64_t synced = rng_between(&rng, 0, DELETES);
+    open_with_messages(&f, ON_ROCKS);
+    for (uint64_t n = 1; n <= DELETES; n++) {
+        apply_delete(&f, n, n == synced);
+        if (rng_between(&rng, 1, 4) == 1)
+            flush_only(&f, rng_between(&rng, ROCKS_DEFAULT, ROCKS_DELETE_LOG));
+    }
+    close_and_read_wal(&f, &wal);
+
+    uint64_t file = rng_between(&rng, 0, wal.count - 1);
+    damage_file(wal.paths[file], buf_bytes(&wal.contents[file]), &rng);
+    if (fixture_try(&f) == OK) {
+        ck_assert_uint_ge(count_whole_deletes(&f), synced);
+    } else {
+        expect_refusal(&f, &wal, "write-ahead log");
+        ck_assert_uint_eq(count_whole_deletes(&f), DELETES);
+    }
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(markers_do_not_accumulate_in_tables)
+{
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    for (uint64_t seq = 1; seq <= 1000; seq++)
+        put_messages(&f, SLOT, ROOM, seq, seq);
+    assert_ok(store_flush(f.store, &f.why));
+
+    uint64_t rows = 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f.store->engine)->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        if (rocks_table_is_in(files, i, ROCKS_DELETE_LOG))
+            rows += rocksdb_livefiles_entries(files, i);
+    rocksdb_livefiles_destroy(files);
+    ck_assert_uint_eq(rows, 2);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_dropped_delete_log_is_noticed)
+{
+    struct fixture f;
+    char *error = NULL;
+    open_with_messages(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    rocksdb_drop_column_family(rocks->db, rocks->handles[ROCKS_DELETE_LOG], &error);
+    ck_assert_msg(error == NULL, "%s", error);
+    fixture_close(&f);
+
+    assert_err(fixture_try(&f), ERR_LOG_TOO_SHORT);
+    ck_assert_msg(strstr(f.why.text, "delete_log") != NULL, "%s", f.why.text);
+    fixture_done(&f);
+}
+END_TEST
+
+Suite *suite_wal(void)
+{
+    Suite *suite =
+        UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                   a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
+    TCase *loops = tcase_create("wal, loops");
+    tcase_set_timeout(loops, 60);
+    tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
+    tcase_add_loop_test(loops, a_lost_older_file_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
+    tcase_add_loop_test(loops, the_unsynced_end_may_be_lost, 0, ROCKS_COLUMN_FAMILIES);
+    tcase_add_loop_test(loops, random_damage_splits_no_delete_and_loses_no_synced_one, 0, (int)unit_rounds(200));
+    suite_add_tcase(suite, loops);
+    return suite;
+}
