@@ -2,7 +2,7 @@
 # Static checks. Some read objects and programs, so everything is built first.
 .PHONY: lint format
 
-lint: all ## check includes, sizes, format, headers, links and scripts
+lint: all ## check includes, format, headers, links and scripts
 	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD)
 
 format: ## format all source code

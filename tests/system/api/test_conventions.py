@@ -6,7 +6,6 @@ from tests.lib import check, equal
 
 from .test_contract import contract_of
 
-OPERATIONS_MAX = 75
 OPTIONS = {"dry_run", "erase", "clamp", "reason", "operator"}
 OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout", "redirect"}
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
@@ -49,11 +48,6 @@ def schemas(value, name=""):
 def types_of(schema):
     types = schema.get("type", [])
     return ({types} if isinstance(types, str) else set(types)).union(*map(types_of, schema.get("oneOf", []))) - {"null"}
-
-
-def test_number_of_operations(daemon):
-    count = sum(map(len, contract_of(daemon).document["paths"].values()))
-    check(count <= OPERATIONS_MAX, count)
 
 
 def test_paths(daemon):

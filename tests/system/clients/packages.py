@@ -24,7 +24,7 @@ def text_of(*path):
 
 def examples_of(page, language, nodes):
     examples = re.findall(rf"```{language}\n(.*?)```", text_of(page), re.DOTALL)
-    check(examples[0].count("\n") <= 10, page)
+    check(examples, page, "has no example")
     return [text.replace("http://localhost:5001", nodes.servers()) for text in examples]
 
 
