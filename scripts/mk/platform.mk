@@ -26,4 +26,5 @@ test-libraries:
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) failpoints
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests "cluster ONLY=$(LIBRARY_CLUSTER_TESTS)" \
 	    -- formats-check api-check proxy-check prosody-check "fuzz-live LIVE_SECONDS=3" fuzz-api-run \
+	    "requirements-check T=names" \
 	    --nice "unit T=store" "unit T=http" "CC=clang BUILD=$(BUILD)-clang -j$(JOBS) demo-check"

@@ -11,6 +11,10 @@ generated-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yam
 clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
 	$(Q)FULL=$(FULL) $(RUN_SUITE).system.clients.run $(T)
 
+.PHONY: requirements-check
+requirements-check: $(BUILD)/bin/lethed $(BUILD)/tools/preload.so ## test what docs/requirements.md requires (T=name)
+	$(Q)$(RUN_SUITE).system.requirements.run $(T)
+
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)
 	$(Q)$(RUN_SUITE).system.clients.files $(T)

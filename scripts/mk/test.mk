@@ -42,7 +42,7 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" prosody-check \
 	    -- alerts-check ui-check assistant-check clients-check readme-check demo-check chat-check fuzz-api \
 	    -- ops-check proxy-check files-check man-check formats-check install-check valgrind \
-	    -- guide-check "fuzz-live LIVE_SECONDS=6" api-check \
+	    -- guide-check "fuzz-live LIVE_SECONDS=6" api-check requirements-check \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
 	    --nice mutants-quick lint scenario "$(ASAN) sim N=20" "sim N=300" "sim-rocks N=20" \
 	    --then $(THEN)
