@@ -25,7 +25,7 @@ RUN_ELSEWHERE = {
     "make prosody-check": ("scripts/mk/test.mk", r" prosody-check "),
     DOCKER_COMMAND: ("tests/system/docker/run.py", r"\{DOCKER_COMMAND\}"),
 }
-NOT_COMMANDS = {"#>", "VACUUM FULL", "sync_interval: always"}
+NOT_COMMANDS = {"#>", "/messages/deleteRange", "VACUUM FULL", "sync_interval: always"}
 START_SECONDS = 180  # the command may install a package first
 
 
