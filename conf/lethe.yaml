@@ -98,7 +98,7 @@ cluster:
   # Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 10s. Applied by a restart.
   #tick: 100ms
-  # Number of log entries by which a replica may lag before the metric replicas_lagging includes it.
+  # Number of log entries by which a replica may lag before the metric replica_lag_count includes it.
   # Must be a whole number, from 1 to 1000000000 entries. Applied by a reload (SIGHUP).
   #replica_lag_threshold: 1000
   # Spread leaderships evenly over the nodes automatically.

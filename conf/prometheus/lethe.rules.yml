@@ -155,7 +155,7 @@ groups:
           description: "The deleted messages are still stored on that node."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedeletespending
       - alert: LetheTooManyDeleteRecords
-        expr: lethe_delete_log_records > 100000
+        expr: lethe_message_delete_records_count > 100000
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -214,7 +214,7 @@ groups:
           description: "Compaction is slower than the incoming writes."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewritesstall
       - alert: LetheLogTooLarge
-        expr: lethe_raft_log_entries > 1000000
+        expr: lethe_raft_log_count > 1000000
         for: 5m
         labels: {severity: warning}
         annotations:

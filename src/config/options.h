@@ -99,7 +99,7 @@ struct config_list {
     NODE(tick_ms, "cluster.tick", TIME, 100, 10, 10000, "", RESTART, \
       "Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.") \
     NODE(replica_lag_threshold, "cluster.replica_lag_threshold", NUMBER, 1000, 1, 1000000000, "entries", RELOAD, \
-      "Number of log entries by which a replica may lag before the metric replicas_lagging includes it.") \
+      "Number of log entries by which a replica may lag before the metric replica_lag_count includes it.") \
     NODE(balance, "cluster.balance", BOOL, true, 0, 1, "", RELOAD, \
       "Spread leaderships evenly over the nodes automatically.") \
     NODE(catchup_bytes_per_s, "cluster.catchup_bytes_per_second", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RELOAD, \

@@ -9,9 +9,10 @@
 /* clang-format off */
 /* Counters that STAT_ADD increases. */
 #define NODE_COUNTERS(X) \
-    X(deletes_total, "message_delete_total", "Delete operations applied on this node.") \
+    X(deletes_total, "message_delete_total", \
+      "Delete operations, including expiries, that this node applied from its Raft log.") \
     X(range_deletes_total, "message_delete_range_total", \
-      "Delete operations applied on this node that covered more than one message.") \
+      "Delete operations in message_delete_total that covered more than one message.") \
     X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \
     X(appended_messages_total, "messages_appended_total", "Messages appended by this node as leader.") \
     X(duplicates_total, "duplicates_total", \
@@ -33,7 +34,8 @@
     X(catchup_received_bytes_total, "catchup_received_bytes_total", "Bytes received in catch-ups.") \
     X(refused_chunks_total, "refused_chunks_total", "Catch-up chunks that were refused.") \
     X(full_syncs_total, "replica_full_sync_total", "Full copies of a slot received by this node.") \
-    X(recoveries_total, "replica_recovery_total", "Catch-ups received by this node, in any mode.") \
+    X(recoveries_total, "replica_recovery_total", \
+      "Deltas and full copies of a slot received by this node. For catch-ups from the Raft log, see catchup_total.") \
     X(purges_total, "erasure_purges_total", \
       "Passes that removed the bytes of deleted messages from the files of this node.")
 

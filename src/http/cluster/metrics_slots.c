@@ -6,6 +6,30 @@
 #include "http/request/limits.h"
 #include "http/cluster/metrics.h"
 
+/* A gauge with one series for each slot that this node holds. */
+struct slot_gauge {
+    const char *name, *help;
+    size_t offset;     /* of a uint64_t in struct node_slot */
+    bool needs_counts; /* the value comes from the store, so it is unknown while the store cannot be read */
+};
+
+#define FIELD(name) .offset = offsetof(struct node_slot, name)
+
+/* These names are requirements. They stay, although Prometheus reserves the suffix _count for histograms. */
+static const struct slot_gauge slot_gauges[] = {
+    {"raft_log_count", "Entries in the Raft log of the slot.", FIELD(log_count)},
+    {"raft_log_size_bytes",
+     "Size of the entries in the Raft log of the slot. After a restart or a compaction, it is an estimate.",
+     FIELD(log_bytes)},
+    {"raft_log_first_index",
+     "Index of the first entry in the Raft log of the slot; the last index plus 1 if the log is empty.",
+     FIELD(first_index)},
+    {"raft_log_last_index", "Index of the last entry that was added to the Raft log of the slot.", FIELD(last_index)},
+    {"raft_log_applied_index", "Index of the last entry of the slot that this node has applied.", FIELD(applied_index)},
+    {"message_delete_records_count", "Records in the delete log of the slot, including those of expiries and edits.",
+     FIELD(delete_log_count), .needs_counts = true},
+};
+
 /* The deletes that one node has not applied yet, summed over the slots that this node leads. */
 struct pending {
     node_id node;
@@ -116,7 +140,7 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
-    write_gauge(out, prefix, "replicas_lagging",
+    write_gauge(out, prefix, "replica_lag_count",
                 "Follower replicas of slots led by this node that lag by more than the threshold, or are down "
                 "with an unknown lag.",
                 sums->lagging);
@@ -172,17 +196,19 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
                 sums->undecided);
 }
 
-static void write_logs(struct buf *out, const char *prefix, const struct node_slot *all, uint32_t slots)
+static void write_slot_gauge(struct buf *out, const char *prefix, const struct slot_gauge *gauge,
+                             const struct node_slot *all, uint32_t slots)
 {
-    metrics_head(out, prefix, "raft_log_entries", "gauge", "Entries in the log of the slot.");
-    for (uint32_t i = 0; i < slots; i++)
-        if (all[i].holds && all[i].has_counts)
-            buf_printf(out, "%sraft_log_entries{slot=\"%u\"} %llu\n", prefix, i, (unsigned long long)all[i].log_count);
-    metrics_head(out, prefix, "delete_log_records", "gauge", "Records in the delete log of the slot.");
-    for (uint32_t i = 0; i < slots; i++)
-        if (all[i].holds && all[i].has_counts)
-            buf_printf(out, "%sdelete_log_records{slot=\"%u\"} %llu\n", prefix, i,
-                       (unsigned long long)all[i].delete_log_count);
+    metrics_head(out, prefix, gauge->name, "gauge", gauge->help);
+
+    for (uint32_t i = 0; i < slots; i++) {
+        if (!all[i].holds || (gauge->needs_counts && !all[i].has_counts))
+            continue;
+
+        uint64_t value;
+        memcpy(&value, (const char *)&all[i] + gauge->offset, sizeof(value));
+        buf_printf(out, "%s%s{slot=\"%u\"} %llu\n", prefix, gauge->name, i, (unsigned long long)value);
+    }
 }
 
 bool metrics_write_slots(struct request *req, const char *prefix)
@@ -204,7 +230,10 @@ bool metrics_write_slots(struct request *req, const char *prefix)
         if (may_retry && (sums->is_incomplete || !all[i].has_counts))
             return false;
     }
-    write_logs(out, prefix, all, slots);
+
+    for (size_t i = 0; i < ARRAY_LEN(slot_gauges); i++)
+        write_slot_gauge(out, prefix, &slot_gauges[i], all, slots);
+
     metrics_head(out, prefix, "replica_lag_entries", "gauge",
                  "Log entries that a replica lacks, in slots led by this node.");
     for (uint32_t i = 0; i < slots; i++) {

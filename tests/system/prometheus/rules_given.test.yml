@@ -7,7 +7,7 @@ tests:
   - name: a log with a million and one entries for five minutes
     interval: 15s
     input_series:
-      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
         values: '1000001x40'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -21,7 +21,7 @@ tests:
   - name: exactly a million is not too large
     interval: 15s
     input_series:
-      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
         values: '1000000x40'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -55,7 +55,7 @@ tests:
   - name: more than 100000 delete records for an hour
     interval: 1m
     input_series:
-      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
+      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
         values: '100001x70'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -69,7 +69,7 @@ tests:
   - name: exactly 100000 delete records
     interval: 1m
     input_series:
-      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
+      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
         values: '100000x70'
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -79,11 +79,11 @@ tests:
   - name: texts of the three alerts
     interval: 1m
     input_series:
-      - series: 'lethe_raft_log_entries{instance="a",slot="7"}'
+      - series: 'lethe_raft_log_count{instance="a",slot="7"}'
         values: '2000000x70'
       - series: 'lethe_replica_lag_entries{instance="a",slot="7",replica="3"}'
         values: '20000x70'
-      - series: 'lethe_delete_log_records{instance="a",slot="7"}'
+      - series: 'lethe_message_delete_records_count{instance="a",slot="7"}'
         values: '150000x70'
     alert_rule_test:
       - eval_time: 65m
