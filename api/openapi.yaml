@@ -4642,7 +4642,7 @@ components:
         log_bytes:
           type: integer
           format: int64
-          description: an estimate for the entries from before the start of the node
+          description: an estimate after a restart of the node or a compaction of the log
         delete_log_floor:
           type:
           - integer

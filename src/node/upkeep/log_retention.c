@@ -65,31 +65,47 @@ uint64_t raft_log_bytes(const struct group *group)
     return upkeep->samples_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->samples[0].bytes;
 }
 
+/* Returns the number of entries that have been in the log since before the start. */
+static uint64_t count_from_before_start(const struct group *group)
+{
+    return group->last_at_start > group->base.index ? group->last_at_start - group->base.index : 0;
+}
+
 /* Estimates samples for the log that existed at startup, from the times and sizes of a few entries. */
 static void estimate_samples(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
+
+    /* Newer entries were counted when they were appended. Their bytes belong after the estimated ones. */
     uint64_t since_start = upkeep->log_bytes;
-    raft_index from = group->base.index, to = group->applied;
     upkeep->log_bytes = 0;
-    add_sample(upkeep, from, 0);
+    add_sample(upkeep, group->base.index, 0);
+
+    /* Divide the old entries into parts, and let the last entry of each part stand for all of it. */
+    uint64_t count = count_from_before_start(group), parts = MIN(count, (uint64_t)ESTIMATED_SAMPLES);
+    raft_index previous = group->base.index;
     uint64_t time_ms = 0;
     struct store_value value;
     store_value_init(&value);
-    for (uint32_t i = 1; i <= ESTIMATED_SAMPLES && to - from >= ESTIMATED_SAMPLES; i++) {
-        raft_index index = from + (to - from) * i / ESTIMATED_SAMPLES;
+    for (uint64_t i = 1; i <= parts; i++) {
+        raft_index index = group->base.index + count * i / parts;
         struct raftlog_entry row;
         struct command command;
         if (store_get_entry(node->store, group->slot, index, &value, &row) != OK)
             break; /* a read that needs this entry reports the error */
         if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
             time_ms = command.time_ms;
-        raft_log_appended(group, row.payload.len * ((to - from) / ESTIMATED_SAMPLES));
-        add_sample(upkeep, index, time_ms);
+
+        upkeep->log_bytes += (row.payload.len + sizeof(row)) * (index - previous);
+        previous = index;
+        if (index <= group->commit) /* a leader may still replace later entries */
+            add_sample(upkeep, index, time_ms);
     }
     store_value_done(&value);
+
     upkeep->log_bytes += since_start;
+    group_touch(group);
 }
 
 static void sample_applied(struct group *group, uint64_t time_ms)
@@ -244,8 +260,7 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
     if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
         return;
-    bool reads_samples =
-        upkeep_of(group)->samples_count == 0 && group->applied >= group->base.index + ESTIMATED_SAMPLES;
+    bool reads_samples = upkeep_of(group)->samples_count == 0 && count_from_before_start(group) > 0;
     if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
@@ -293,6 +308,38 @@ static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
     upkeep->samples_count -= drop;
 }
 
+/* Returns the size of the entries between two samples that a compaction through `to` removes. The sizes of single
+ * entries are not known, so it takes them as equal. */
+static uint64_t removed_bytes(struct log_sample first, struct log_sample next, raft_index to)
+{
+    uint64_t bytes = next.bytes - first.bytes;
+    if (to >= next.index)
+        return bytes;
+    if (to <= first.index)
+        return 0;
+    return bytes / (next.index - first.index) * (to - first.index);
+}
+
+/* Takes the entries through `to` out of the size of the log. Call it before the base changes. */
+static void reduce_size(struct group *group, raft_index to)
+{
+    struct slot_upkeep *upkeep = upkeep_of(group);
+    struct log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
+
+    /* Until the first sample, the size has only the entries that were appended since the start. */
+    if (upkeep->samples_count == 0) {
+        struct log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
+        upkeep->log_bytes -= removed_bytes(start, end, to);
+        return;
+    }
+
+    /* The size is counted from the first sample, so move that to the new base. */
+    drop_samples(upkeep, to);
+    struct log_sample *first = &upkeep->samples[0];
+    first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
+    first->index = to;
+}
+
 void raft_log_compacted(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -300,12 +347,12 @@ void raft_log_compacted(struct group *group, raft_index to)
     FAILPOINT("compact.done");
     upkeep->compacting = 0;
     upkeep->raft_log.blocked_by = NULL;
+    reduce_size(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
     raft_compacted(group->raft, to);
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
-    drop_samples(upkeep, to);
     group_dirty(group);
     group_touch(group);
     raft_log_continue(group);

@@ -29,6 +29,7 @@ from tests.lib import (
     run,
     tests_in,
 )
+from tests.system.prometheus import required_metrics
 
 HERE = os.path.join(ROOT, "tests", "system", "prometheus")
 RULES = os.path.join(ROOT, "conf", "prometheus", "lethe.rules.yml")
@@ -422,4 +423,4 @@ def three_nodes():
 
 
 if __name__ == "__main__":
-    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(globals()), three_nodes).finish())
+    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(vars(required_metrics)) | tests_in(globals()), three_nodes).finish())
