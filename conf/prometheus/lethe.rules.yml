@@ -81,13 +81,13 @@ groups:
     rules:
       - alert: LetheReplicaLagging
         expr: >
-          lethe_replica_lag_entries > 10000
+          lethe_replica_lag_count > 0
           unless on (job, cluster) up{job="lethe"} == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.replica }} lags by {{ $value | printf \"%.0f\" }} entries in slot {{ $labels.slot }}"
-          description: "The lag is the last log index of the leader minus the last one that the replica confirmed."
+          summary: "{{ $value }} replicas lag behind their leader {{ $labels.instance }}"
+          description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replicas --lagging' lists them."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
       - alert: LetheCatchupFails
         expr: increase(lethe_catchup_failed_total[15m]) > 3
@@ -155,12 +155,16 @@ groups:
           description: "The deleted messages are still stored on that node."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedeletespending
       - alert: LetheTooManyDeleteRecords
-        expr: lethe_message_delete_records_count > 100000
+        # Every expiry writes a record, so no number is too high by itself. The node knows whether records are overdue.
+        expr: >
+          sum without (slot) (lethe_message_delete_records_count) > 100000
+          and on (job, cluster, instance) lethe_background_overdue_seconds{work="delete_log"} > 0
+          unless on (job, cluster) up{job="lethe"} == 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | printf \"%.0f\" }} delete records"
-          description: "Records are removed after delete_log.retention_days, if all replicas have applied them."
+          summary: "{{ $labels.instance }} has {{ $value | printf \"%.0f\" }} delete records, and cannot remove the old ones"
+          description: "Records are older than delete_log.retention_days. 'lethectl status' shows the slot, and what blocks their removal."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethetoomanydeleterecords
 
   - name: lethe_storage
@@ -214,12 +218,13 @@ groups:
           description: "Compaction is slower than the incoming writes."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewritesstall
       - alert: LetheLogTooLarge
-        expr: lethe_raft_log_count > 1000000
+        # A busy log stays at its limit. While a replica receives a copy, the log may grow to twice the limit.
+        expr: lethe_raft_log_size_bytes > on (job, cluster, instance) group_left 2 * lethe_raft_log_limit_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The log of slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | printf \"%.0f\" }} entries"
-          description: "Log compaction is too slow, or a lagging replica prevents it."
+          summary: "The Raft log of slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | humanize1024 }}B"
+          description: "That is over twice cluster.raft_log_retention.max_bytes. Compaction is blocked or too slow."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
       - alert: LetheDataDamaged
         expr: lethe_alarms{kind="corrupt"} > 0

@@ -69,6 +69,8 @@
       "The part of storage.memory_bytes for the cache of channels.") \
     X(submit_queue_depth, "submit_queue_depth", "Calls waiting for the node's event loop.") \
     X(open_calls, "open_calls", "Calls in progress.") \
+    X(log_max_bytes, "raft_log_limit_bytes", \
+      "Size above which the Raft log of a slot is compacted: cluster.raft_log_retention.max_bytes.") \
     X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
     X(unapplied_entries, "unapplied_entries", "Log entries that are not applied yet, committed or not.") \

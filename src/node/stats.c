@@ -209,6 +209,7 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     }
     calls_get_open(node, ret);
     ret->tail_bytes = node->tail_bytes;
+    ret->log_max_bytes = node->options.log_max_bytes;
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);

@@ -93,6 +93,19 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
         pending->oldest_ms = oldest_ms;
 }
 
+static bool is_lagging(const struct node *node, const struct node_replica *replica)
+{
+    /* A new replica begins empty, and a cluster that grows has such replicas for hours. */
+    if (replica->learner)
+        return false;
+
+    /* This leader has never heard from the replica, so its lag is unknown. */
+    if (replica->unheard)
+        return replica->state == NODE_DOWN;
+
+    return replica->lag > node_lag_threshold(node);
+}
+
 static void add_led(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     struct node *node = http_node(req->http);
@@ -107,7 +120,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
             continue;
         sums->states[replica->state]++;
         sums->checked[replica->checked]++;
-        sums->lagging += replica->unheard ? replica->state == NODE_DOWN : replica->lag > node_lag_threshold(node);
+        sums->lagging += is_lagging(node, replica);
         add_pending(node, slot, replica, sums);
     }
     /* The slot would lose its majority with one more voter down. Slots that cannot lose any voter
@@ -141,8 +154,8 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
     write_gauge(out, prefix, "replica_lag_count",
-                "Follower replicas of slots led by this node that lag by more than the threshold, or are down "
-                "with an unknown lag.",
+                "Voting replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
+                "or are down with an unknown lag.",
                 sums->lagging);
 }
 

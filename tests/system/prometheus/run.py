@@ -217,7 +217,7 @@ def total(nodes, name, labels=""):
 # Keywords of PromQL. All other words are metric names.
 WORDS = set(
     """sum by rate increase histogram_quantile max min count changes time or and unless offset on
-without predict_linear last_over_time le bool""".split()
+without predict_linear last_over_time le bool group_left""".split()
 )
 
 
