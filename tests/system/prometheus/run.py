@@ -35,6 +35,7 @@ HERE = os.path.join(ROOT, "tests", "system", "prometheus")
 RULES = os.path.join(ROOT, "conf", "prometheus", "lethe.rules.yml")
 SAMPLE = os.path.join(ROOT, "conf", "prometheus", "prometheus.yml")
 DASHBOARD = os.path.join(ROOT, "conf", "grafana", "lethe.json")
+GUIDE = os.path.join(ROOT, "docs", "guides", "monitor.md")
 RUNBOOK = os.path.join(ROOT, "docs", "reference", "alerts.md")
 
 QUESTIONS = ["Is it healthy?", "Is it fast?", "Are deletes done?"]
@@ -351,10 +352,11 @@ def scaled(text):
 
 
 class Prometheus:
-    """A Prometheus server with the sample configuration and the alerts, in which time runs faster."""
+    """A Prometheus server with the sample configuration and the alerts, in which time runs faster. job has further
+    settings of the job."""
 
-    def __init__(self, cluster):
-        folder, self.port = cluster.directory, free_port()
+    def __init__(self, cluster, **job):
+        folder, self.port = tempfile.mkdtemp(dir=cluster.directory), free_port()
         with open(SAMPLE, encoding="utf-8") as file:
             config = yaml.safe_load(file)
         with open(RULES, encoding="utf-8") as file:
@@ -365,6 +367,7 @@ class Prometheus:
                 rule["for"] = scaled(rule["for"])
         config["global"] = {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}
         config["scrape_configs"][0]["static_configs"][0]["targets"] = [node.address for node in cluster.nodes]
+        config["scrape_configs"][0].update(job)
         for name, content in (("prometheus.yml", config), ("lethe.rules.yml", rules)):
             with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
                 yaml.safe_dump(content, file)
@@ -388,6 +391,24 @@ class Prometheus:
 
     def healthy_targets(self):
         return sum(one["health"] == "up" for one in self.get("targets")["activeTargets"])
+
+
+def test_the_guide_drops_no_series_of_an_alert(cluster):
+    """With the guide's rule, Prometheus stores of the series for each slot exactly those that the alerts use."""
+    with open(GUIDE, encoding="utf-8") as file:
+        job = yaml.safe_load(re.search(r"```yaml\n( *metric_relabel_configs:.*?)```", file.read(), re.S)[1])
+
+    text = "".join(scrape(node) for node in cluster.nodes)
+    of_slots = set(re.findall(r"^(\w+)\{slot=", text, re.M))
+    of_alerts = {name for rule in alerts() for name, _ in series_of(rule["expr"])} - set(ABSENT)
+    prometheus = Prometheus(cluster, **job)
+
+    def stored():
+        return set(prometheus.get("label/__name__/values"))
+
+    with background(prometheus.command):
+        retry(lambda: of_alerts <= stored(), 60, "Prometheus has all metrics of the alerts")
+        equal(stored() & of_slots, of_alerts & of_slots, "the stored metrics with series for each slot")
 
 
 def test_an_outage_is_reported_while_it_lasts(cluster):
