@@ -126,7 +126,7 @@ cluster:
     # Must be a string. Applied by a restart.
     #revoked: ""
 
-  # When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it.
+  # When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it, or until a purge or the size of the log files makes it go earlier.
   raft_log_retention:
     # Minimum number of applied entries to keep, so that a node that was down can catch up from the log.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).

@@ -6,7 +6,7 @@
  *   {"slot":n,"applied_index":..,"digest":"..","recomputed":"..","fits":true,...}   per slot in use
  *   {"slots":n,"fits":true}                 the last line
  *
- * If the node was killed, rows of its last 10 minutes can be missing until it has started again: it then applies
+ * After a power cut, the last rows can be missing until the node has started again: it then applies
  * them from the Raft log. The dump prints a notice in that case. Replicas with the same applied index print the same
  * rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one recomputed from the
  * rows. */

@@ -165,7 +165,7 @@ struct config_list {
     X("http.tls", "TLS for clients (1.2 and 1.3).") \
     X("cluster", "The other nodes, and the distribution of data.") \
     X("cluster.tls", "Mutual TLS between nodes. Needs authority, certificate and key, on all nodes.") \
-    X("cluster.raft_log_retention", "When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it.") \
+    X("cluster.raft_log_retention", "When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it, or until a purge or the size of the log files makes it go earlier.") \
     X("delete_log", "Records of deletes.") \
     X("erasure", "Deleted messages in files.") \
     X("dedup", "Detection of repeated messages.") \

@@ -19,7 +19,7 @@ from tests.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job,
 from tests.lib.history import slot_of
 
 from .run import read_all, samples
-from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore, with_clock
+from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, numbers_of, read, restore, with_clock
 
 YEARS = 100 * 365 * 86400
 HOUR = 3600
@@ -263,7 +263,7 @@ def second_life(site, story, cluster, out, sample):
     story.store("e")
     readers = story.readers()
 
-    # From here on, node 1 has everything only in its Raft log.
+    # From here on, node 1 will have everything only in its Raft log.
     two.settings["node"]["zone"] = "west"  # changes the member table
     for node in cluster.nodes:
         node.settings["delete_log"]["retention_days"] = 1
@@ -279,6 +279,21 @@ def second_life(site, story, cluster, out, sample):
     cluster.settle()
     one.kill()
     equal(two.stop(), 0)
+    lose_applied_rows(os.path.join(site.folder, "node1"))
+
+
+def lose_applied_rows(data_dir):
+    """Leaves what a power cut would, if the node had synced no rows since its start. It must then apply its Raft log
+    again. The first record of the write-ahead log stays, because it has the number of that start."""
+    header_bytes = 7  # of a record: checksum, le16 length, type
+    (path,) = filter(os.path.getsize, glob.glob(os.path.join(data_dir, "db", "*.log")))
+    with open(path, "r+b") as file:
+        length = int.from_bytes(file.read(header_bytes)[4:6], "little")
+        file.truncate(header_bytes + length)
+
+    with open(os.path.join(data_dir, "promise"), "r+b") as file:
+        file.seek(numbers_of("src/store/promise.c", "SYNCED_BATCH_AT")["SYNCED_BATCH_AT"])
+        file.write(bytes(8))
 
 
 def kinds_in(folder, names):

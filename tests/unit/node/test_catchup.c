@@ -185,15 +185,16 @@ static struct test_call order(struct world *world, node_id id, enum node_call_ki
     return call;
 }
 
-/* A kill removes the rows that are not in a table. The replica has their entries, and needs time to apply them. */
+/* A power cut removes the rows that are not synced. The replica has their entries, and needs time to apply them. */
 START_TEST(a_replica_applies_its_log_before_it_gets_rows)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
     node_id away = follower_of(leader);
+    world_run(world, 3000); /* a node syncs rows several times after its start, and then every ten seconds */
     send_many(world, leader, 300);
     world_run(world, 3000);
-    world_crash(world, away, MEMDISK_KEEP_ALL);
+    world_crash(world, away, 0);
     uint64_t index = delete_range(world, leader, 100, 200);
     send_many(world, leader, 3);
     struct test_call call = order(world, leader, NODE_CALL_COMPACT, 0, false, 5000);
