@@ -234,25 +234,48 @@ static void rocks_batch_delete_range(struct engine *engine, struct engine_batch 
                                        to.len);
 }
 
+/* Returns the error of the write that has failed, or OK if none has.
+ *
+ * RocksDB accepts writes again when a full disk has space. But nobody knows whether the failed batch is in the
+ * write-ahead log, so a later batch could leave a gap that no start accepts. */
+static enum err check_no_failed_write(const struct rocks *rocks, struct why *why)
+{
+    if (!atomic_load(&rocks->has_failed_write))
+        return OK;
+    return why_set(why, rocks->write_failure.err, "%s", rocks->write_failure.text);
+}
+
+/* Gives the batch the next number, and writes it. The caller holds write_lock. */
+static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync)
+{
+    char *error = NULL;
+    uint64_t number = ++rocks->last_batch;
+    rocks_mark_batch(rocks, rows, number);
+    rocksdb_writeoptions_set_sync(rocks->write_options, sync);
+    rocksdb_write(rocks->db, rocks->write_options, rows, &error);
+
+    if (error != NULL) {
+        (void)write_error(rocks, error, &rocks->write_failure);
+        atomic_store(&rocks->has_failed_write, true);
+    } else if (sync) {
+        atomic_store(&rocks->engine.synced_batch, number);
+    }
+}
+
 static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
-    char *error = NULL;
     size_t bytes;
     count_nothing();
     (void)rocksdb_writebatch_data(rows_of(batch), &bytes);
     atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
 
     mutex_lock(&rocks->write_lock);
-    uint64_t number = ++rocks->last_batch;
-    rocks_mark_batch(rocks, rows_of(batch), number);
-    rocksdb_writeoptions_set_sync(rocks->write_options, sync);
-    rocksdb_write(rocks->db, rocks->write_options, rows_of(batch), &error);
-    if (error == NULL && sync)
-        atomic_store(&engine->synced_batch, number);
+    if (!atomic_load(&rocks->has_failed_write))
+        write_next_batch(rocks, rows_of(batch), sync);
+    enum err err = check_no_failed_write(rocks, why);
     mutex_unlock(&rocks->write_lock);
-
-    return error == NULL ? OK : write_error(rocks, error, why);
+    return err;
 }
 
 /* ---- reads -------------------------------------------------------------------------------------- */
@@ -521,6 +544,9 @@ static enum err flush_column_family(struct rocks *rocks, enum rocks_column_famil
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
+    enum err err = check_no_failed_write(rocks, why);
+    if (err != OK)
+        return err;
     if (!rocks_may_flush(rocks))
         return rocks_no_space(why);
 
@@ -531,7 +557,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because it
      * is quick, so few batches come between the two flushes. */
     FAILPOINT("store.flush");
-    enum err err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
+    err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
     FAILPOINT("store.half_flushed");
     return err == OK ? flush_column_family(rocks, ROCKS_DEFAULT, wait, why) : err;
 }
@@ -667,7 +693,8 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
-    ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->damage_failed);
+    ret->background_errors =
+        rocks_background_errors(rocks) + atomic_load(&rocks->damage_failed) + atomic_load(&rocks->has_failed_write);
     ret->block_cache_bytes = rocksdb_cache_get_usage(rocks->options.cache);
     ret->block_cache_limit_bytes = rocks->cache_bytes;
     ret->block_hits = atomic_load(&rocks->block_hits);

@@ -29,7 +29,11 @@ struct rocks {
     struct mutex write_lock; /* held during a write, so that batches are written in the order of their numbers */
     uint64_t last_batch;     /* the number of the last batch; guarded by write_lock */
     rocksdb_writeoptions_t *write_options; /* owned; guarded by write_lock */
-    rocksdb_readoptions_t *newest;         /* for reads without a snapshot */
+    /* A write has failed, so all later writes and flushes fail in the same way. write_failure is set before the flag,
+     * and never changes afterwards. */
+    atomic_bool has_failed_write;
+    struct why write_failure;
+    rocksdb_readoptions_t *newest; /* for reads without a snapshot */
     uint64_t cache_bytes;
     atomic_uint_fast64_t block_hits, block_misses;
     char *dir, *path; /* owned; path of the database */

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The write-ahead log keeps a delete and its record together, although they are in two column families. These tests
  * damage that log. A store that is closed without a flush has the same files as after a kill. */
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/rng.h"
@@ -312,11 +316,59 @@ START_TEST(a_dropped_delete_log_is_noticed)
 }
 END_TEST
 
+/* Writes a batch while no file may grow. As on a full disk, the write to the write-ahead log fails. */
+static enum err write_without_space(struct fixture *f)
+{
+    struct rlimit before;
+    ck_assert_int_eq(getrlimit(RLIMIT_FSIZE, &before), 0);
+    (void)signal(SIGXFSZ, SIG_IGN);
+
+    int limited = setrlimit(RLIMIT_FSIZE, &(struct rlimit){0, before.rlim_max});
+    enum err err = store_write(f->store, f->batch, true, &f->why);
+    int restored = setrlimit(RLIMIT_FSIZE, &before);
+
+    ck_assert(limited == 0 && restored == 0);
+    return err;
+}
+
+/* Ends its process without closing the store, as a node does after a failed write. */
+static void fail_a_write_and_exit(struct fixture *f)
+{
+    assert_ok(fixture_try(f));
+    put_messages(f, SLOT, ROOM, 1, DELETES);
+    apply_delete(f, 1, true);
+    assert_err(write_without_space(f), ERR_DISK_FAILED);
+
+    assert_err(store_poll(f->store, &f->why), ERR_DISK_FAILED);
+    ck_assert_msg(strstr(f->why.text, ".log") != NULL, "%s", f->why.text);
+    assert_err(store_write(f->store, f->batch, true, &f->why), ERR_DISK_FAILED);
+    assert_err(store_flush(f->store, &f->why), ERR_DISK_FAILED);
+    _exit(0);
+}
+
+/* A purge writes on a background thread, which cannot stop the node. The node learns of the failure from store_poll. */
+START_TEST(nothing_is_written_after_a_failed_write)
+{
+    struct fixture f;
+    int status;
+    fixture_prepare(&f, ON_ROCKS);
+    pid_t child = fork();
+    if (child == 0)
+        fail_a_write_and_exit(&f);
+    ck_assert_int_eq(waitpid(child, &status, 0), child);
+    ck_assert_int_eq(status, 0);
+
+    assert_ok(fixture_try(&f));
+    ck_assert_uint_eq(count_whole_deletes(&f), 1);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_wal(void)
 {
-    Suite *suite =
-        UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
-                   a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
+    Suite *suite = UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                              nothing_is_written_after_a_failed_write, a_lost_first_file_is_noticed,
+                              markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
