@@ -36,6 +36,8 @@ struct store {
     struct mutex applied_lock;
     struct row_applied *applied; /* owned; by slot; guarded by applied_lock */
 
+    bool has_damaged_wal; /* see store_has_damaged_wal */
+
     atomic_uint_fast64_t writes, synced_writes, written_bytes;
     atomic_uint_fast64_t unflushed_bytes; /* written since the last flush began */
     uint64_t flush_bytes;                 /* a flush is due after this many written bytes; see store_is_flush_due */

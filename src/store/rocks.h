@@ -102,7 +102,17 @@ MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 /* rocks_wal.c. Adds the markers to a batch that show which batches a column family has. Numbers begin at 1. */
 void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t number);
 MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why); /* engine.h */
-uint64_t rocks_wal_bytes(const struct rocks *rocks); /* the size of all files of the write-ahead log; 0: unknown */
+/* Returns the number of a batch in the form in which the write-ahead log stores it; 0: it has no marker. */
+uint64_t rocks_batch_number(struct bytes batch);
+/* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number. */
+bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
+
+/* rocks_wal_files.c. Returns the size of all files of the write-ahead log; 0: unknown. */
+uint64_t rocks_wal_bytes(const struct rocks *rocks);
+/* Sets *ret_is_intact to whether the write-ahead log exists and has no bytes after last_batch. With `cuts`, it removes
+ * these bytes durably. The database must not be open for writing. Errors: as in sys/file.h */
+MUST_USE enum err rocks_examine_wal(struct engine *engine, uint64_t last_batch, bool cuts, bool *ret_is_intact,
+                                    struct why *why);
 /* Lets an existing database open on a nearly full disk. Call it before the database is opened for writing. */
 MUST_USE enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why);
 

@@ -96,10 +96,8 @@ enum { OVERLAP_BYTES = 25 * TABLE_LEAST_BYTES }; /* RocksDB's default */
  * few records, so merging these tables into the next level must be cheap. */
 enum { DELETE_LOG_BASE_BYTES = 4 << 20 };
 
-/* A flush begins a new file of the write-ahead log, and the thread that runs the flush syncs the old file. Until then, a
- * power cut could keep batches of the new file and lose earlier ones. So no flush may have to wait for a thread: each
- * column family can have two of them at a time while writes continue. */
-enum { FLUSH_THREADS = 2 * ROCKS_COLUMN_FAMILIES };
+/* One for each column family, so that the short flush of the delete log does not wait for a long one of messages. */
+enum { FLUSH_THREADS = ROCKS_COLUMN_FAMILIES };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
 /* Returns whether a key of the family `deleted` is that of a forgotten name. It begins with the family, the slot and

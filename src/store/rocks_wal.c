@@ -13,18 +13,14 @@
  *   1 to 3, and 7 to 9                  3 and 9, because batch 4 would have removed marker 3
  *   7 to 9                              9, but not the marker 0, which batch 1 adds and no batch removes
  *
- * The database is consistent if both column families have marker 0 and one other marker, with the same number. */
-#include <fcntl.h>
+ * The database is consistent if both column families have marker 0 and one other marker, with the same number.
+ *
+ * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have such a
+ * gap, since a flush first syncs the log. So it is the same in both column families, and cutting the log there removes it. */
 #include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
 #include "store/internal.h"
 #include "store/rocks.h"
-#include "sys/file.h"
-
-/* ---- batch markers ------------------------------------------------------------------------------ */
 
 static void marker_key(struct rocks_key *ret, uint64_t number)
 {
@@ -50,10 +46,24 @@ void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t
     }
 }
 
-/* The markers of one column family. */
+uint64_t rocks_batch_number(struct bytes batch)
+{
+    /* A batch ends with the key of its marker, and one byte for the length of the empty value. */
+    struct rocks_key marker;
+    marker_key(&marker, 0);
+    if (batch.len <= marker.len)
+        return 0;
+
+    const uint8_t *key = batch.data + batch.len - 1 - marker.len;
+    uint64_t number;
+    bool is_marker = key[0] == STORE_DEFAULT && key_batch_marker_parse(bytes_of(key + 1, marker.len - 1), &number);
+    return is_marker ? number : 0;
+}
+
+/* The markers of one column family. A number is 0 if there is no such marker. */
 struct markers {
     uint64_t count;
-    uint64_t lowest, highest; /* 0 if there are none */
+    uint64_t lowest, second_lowest, highest;
 };
 
 static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, struct markers *ret)
@@ -73,8 +83,11 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
         const char *key = rocksdb_iter_key(rows, &len);
         if (!key_batch_marker_parse(bytes_of(key + 1, len - 1), &ret->highest))
             err = ERR_CORRUPT;
-        if (ret->count++ == 0)
+        if (ret->count == 0)
             ret->lowest = ret->highest;
+        if (ret->count == 1)
+            ret->second_lowest = ret->highest;
+        ret->count++;
     }
 
     char *error = NULL;
@@ -114,62 +127,16 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
     return OK;
 }
 
-/* ---- the files of the write-ahead log ----------------------------------------------------------- */
-
-static bool is_wal_file(const char *name)
+bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
 {
-    const char *dot = strrchr(name, '.');
-    return dot != NULL && strcmp(dot, ".log") == 0;
-}
-
-uint64_t rocks_wal_bytes(const struct rocks *rocks)
-{
-    struct file_names names = {0};
-    if (file_list(rocks->path, &names, NULL) != OK)
-        return 0;
-
-    uint64_t sum = 0;
-    for (size_t i = 0; i < names.count; i++) {
-        if (!is_wal_file(names.items[i]))
-            continue;
-        uint64_t bytes;
-        char *path = store_path_in(rocks->path, names.items[i]);
-        if (file_size(path, &bytes, NULL) == OK) /* the file may have been removed meanwhile */
-            sum += bytes;
-        free(path);
+    struct markers markers[ROCKS_COLUMN_FAMILIES];
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
+        if (read_markers(rocks_of(engine), cf, &markers[cf]) != OK) /* rocks_read_last_batch reports the error */
+            return false;
+        if (markers[cf].lowest != 0 || markers[cf].count <= 2)
+            return false;
     }
-    file_names_done(&names);
-    return sum;
-}
 
-static enum err sync_file(const char *dir, const char *name, struct why *why)
-{
-    int fd;
-    char *path = store_path_in(dir, name);
-    enum err err = file_open(path, O_RDONLY, 0, &fd, why);
-    free(path);
-    if (err != OK)
-        return err;
-
-    err = file_sync_data(fd, why);
-    (void)close(fd);
-    return err;
-}
-
-enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
-{
-    /* When RocksDB opens a database, it writes the rows of the write-ahead log to tables. With their indexes and
-     * filters, these can be larger than the log. */
-    if (rocks_has_space(rocks, 2 * rocks_wal_bytes(rocks)))
-        return OK;
-
-    /* The rows must stay in the old files. RocksDB syncs only the files that it has written itself, so a power cut
-     * could lose the end of an old file and keep later batches. */
-    struct file_names names = {0};
-    enum err err = file_list(rocks->path, &names, why);
-    for (size_t i = 0; err == OK && i < names.count; i++)
-        if (is_wal_file(names.items[i]))
-            err = sync_file(rocks->path, names.items[i], why);
-    file_names_done(&names);
-    return err == OK ? rocks_options_keep_wal(&rocks->options, why) : err;
+    *ret_last_before = markers[ROCKS_DEFAULT].second_lowest;
+    return markers[ROCKS_DELETE_LOG].second_lowest == *ret_last_before;
 }

@@ -14,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "store/rocks.h"
 #include "sys/clock.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
@@ -341,14 +342,13 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
 /* ---- the write-ahead log ------------------------------------------------------------------------ */
 /* Checks that the database has all batches up to the last one that was synced. Later batches may be missing, as after a
  * power cut: nothing relies on them, and the Raft log still has their entries. `promise` may be NULL. */
-static enum err check_batches(struct engine *engine, struct promise *promise, struct why *why)
+static enum err check_batches(struct engine *engine, struct promise *promise, uint64_t *ret_last, struct why *why)
 {
-    uint64_t last;
-    enum err err = engine->ops->read_last_batch(engine, &last, why);
+    enum err err = engine->ops->read_last_batch(engine, ret_last, why);
     if (err != OK || promise == NULL)
         return err;
 
-    uint64_t synced = promise_get_synced_batch(promise);
+    uint64_t last = *ret_last, synced = promise_get_synced_batch(promise);
     if (last < synced)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it ends at batch %llu, but %llu was synced; " STORE_RESYNC,
@@ -370,10 +370,22 @@ static bool open_for_check(struct store *store, const struct store_options *opti
     return promise_open(engine, identity, &store->promise, NULL) == OK;
 }
 
-/* Runs check_batches without changing a file. When RocksDB opens a database for writing, it moves what is left of the
- * write-ahead log to tables and deletes the log. It would then be too late to put a missing file back. open_all repeats
+/* Accepts the write-ahead log if it has all synced batches, and makes it end with its last batch before a gap. Changes no
+ * file if it fails. `store` is open read-only. */
+static enum err check_and_cut_wal(struct store *store, bool *ret_is_intact, struct why *why)
+{
+    uint64_t last;
+    bool has_unsynced_gap =
+        rocks_find_common_gap(store->engine, &last) && last >= promise_get_synced_batch(store->promise);
+
+    enum err err = has_unsynced_gap ? OK : check_batches(store->engine, store->promise, &last, why);
+    return err == OK ? rocks_examine_wal(store->engine, last, has_unsynced_gap, ret_is_intact, why) : err;
+}
+
+/* Examines the write-ahead log before the database is opened for writing. RocksDB then moves what is left of that log to
+ * tables, and deletes it. It would be too late to put a missing file back, or to cut the log at a gap. open_all repeats
  * the check, and reports all other problems. */
-static enum err check_batches_read_only(const struct store_options *options, struct why *why)
+static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
     /* The files must not change during the check. A copy of a data directory may have no lock file. */
     int lock_fd = -1;
@@ -381,12 +393,18 @@ static enum err check_batches_read_only(const struct store_options *options, str
         return ERR_LOCKED;
 
     struct store store = {.engine = rocks_new(options->dir)};
-    enum err err = open_for_check(&store, options) ? check_batches(store.engine, store.promise, why) : OK;
+    enum err err = open_for_check(&store, options) ? check_and_cut_wal(&store, ret_is_intact, why) : OK;
+
     promise_close(store.promise);
     store.engine->ops->close(store.engine);
     if (lock_fd >= 0)
         (void)close(lock_fd);
     return err;
+}
+
+bool store_has_damaged_wal(const struct store *store)
+{
+    return store->has_damaged_wal;
 }
 
 /* ---- open --------------------------------------------------------------------------------------- */
@@ -527,7 +545,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
     }
     /* A restore may still read a store that has lost batches, because it verifies each slot with its digest. */
     if (err == OK && !options->read_only)
-        err = check_batches(store->engine, store->promise, why);
+        err = check_batches(store->engine, store->promise, &(uint64_t){0}, why);
     if (err == OK)
         err = load_applied(store, why);
     if (err == OK)
@@ -568,8 +586,13 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "empty the directory and run it again",
                        options->dir);
 
-    enum err err = options->read_only ? OK : check_batches_read_only(options, why);
-    return err == OK ? store_open_on(rocks_new(options->dir), options, ret_store, why) : err;
+    bool is_wal_intact = true;
+    enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);
+    if (err == OK)
+        err = store_open_on(rocks_new(options->dir), options, ret_store, why);
+    if (err == OK)
+        (*ret_store)->has_damaged_wal = !is_wal_intact;
+    return err;
 }
 
 enum err store_open_on(struct engine *engine, const struct store_options *options, struct store **ret_store,

@@ -94,6 +94,8 @@ void store_options_init(struct store_options *options);
 MUST_USE enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why);
 void store_close(struct store *store); /* NULL is allowed. Asserts that no iterator is open. */
 const struct store_identity *store_identity(const struct store *store);
+/* Returns whether store_open has found RocksDB's write-ahead log damaged or missing. No synced batch was lost. */
+bool store_has_damaged_wal(const struct store *store);
 
 /* ---- batches ------------------------------------------------------------------------------ */
 struct store_batch *store_batch_new(struct store *store);

@@ -357,6 +357,10 @@ static enum err real_open_store(struct real *real, const struct node_options *op
         err = store_open(&store, &real->store, why);
     if (err == OK && store_has_damaged_log(real->store))
         log_warn("node", "a part of the Raft log is damaged", "data_dir=%s", LOG_QUOTED(options->data_dir));
+    if (err == OK && store_has_damaged_wal(real->store))
+        log_warn("node", "the end of the write-ahead log is damaged or missing, its entries are applied again",
+                 "data_dir=%s hint=%s", LOG_QUOTED(options->data_dir),
+                 LOG_QUOTED("this is normal after a crash; otherwise check that no other program changes db/*.log"));
     return err;
 }
 

@@ -228,11 +228,188 @@ START_TEST(the_unsynced_end_may_be_lost)
     const struct buf *newest = &wal.contents[wal.count - 1];
     assert_ok(file_write_atomic(wal.paths[wal.count - 1], bytes_of(newest->data, newest->len - 1), 0600, NULL));
     assert_ok(fixture_try(&f));
+    ck_assert(store_has_damaged_wal(f.store));
     ck_assert_uint_eq(count_whole_deletes(&f), 2);
 
     apply_delete(&f, 3, false);
     fixture_reopen(&f);
     ck_assert_uint_eq(count_whole_deletes(&f), 3);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* Moves the records from `at` on to a second file. A flush leaves two such files until it has written its table. */
+static void split_file(struct wal *wal, size_t at)
+{
+    const struct buf *whole = &wal->contents[0];
+    struct buf path = BUF_INIT;
+    ck_assert_uint_eq(wal->count, 1);
+    buf_printf(&path, "%.*s000900.log", (int)(strlen(wal->paths[0]) - strlen("000000.log")), wal->paths[0]);
+    wal->paths[wal->count++] = alloc_string(buf_string(&path));
+    buf_done(&path);
+
+    buf_append(&wal->contents[1], whole->data + at, whole->len - at);
+    wal->contents[0].len = at;
+    assert_ok(file_write_atomic(wal->paths[1], buf_bytes(&wal->contents[1]), 0600, NULL));
+}
+
+static size_t wal_bytes(const struct fixture *f)
+{
+    return rocks_wal_bytes(rocks_of(f->store->engine));
+}
+
+/* Applies all deletes. Batch n, that of the n-th delete, ends at ret_ends[n] in the write-ahead log. */
+static void apply_all_deletes(struct fixture *f, uint64_t synced, size_t ret_ends[DELETES + 1])
+{
+    ret_ends[0] = 0;
+    for (uint64_t n = 1; n <= DELETES; n++) {
+        apply_delete(f, n, n == synced);
+        ret_ends[n] = wal_bytes(f);
+    }
+}
+
+/* The old file loses its unsynced end, or has zeros there, but the new file is complete. RocksDB reads on. */
+START_TEST(a_power_cut_may_keep_the_newer_of_two_files)
+{
+    enum { SYNCED = 2, KEPT = 4, IN_OLD_FILE = 7 };
+    bool has_zeros = _i == 1;
+    struct fixture f;
+    struct wal wal;
+    size_t ends[DELETES + 1];
+    open_with_messages(&f, ON_ROCKS);
+    apply_all_deletes(&f, SYNCED, ends);
+    close_and_read_wal(&f, &wal);
+
+    split_file(&wal, ends[IN_OLD_FILE]);
+    struct buf *old = &wal.contents[0];
+    memset(old->data + ends[KEPT], 0, old->len - ends[KEPT]);
+    assert_ok(file_write_atomic(wal.paths[0], bytes_of(old->data, has_zeros ? old->len : ends[KEPT]), 0600, NULL));
+
+    assert_ok(fixture_try(&f));
+    ck_assert(store_has_damaged_wal(f.store));
+    ck_assert_uint_eq(count_whole_deletes(&f), KEPT);
+
+    apply_delete(&f, KEPT + 1, false);
+    fixture_reopen(&f);
+    ck_assert(!store_has_damaged_wal(f.store));
+    ck_assert_uint_eq(count_whole_deletes(&f), KEPT + 1);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* Writes a batch that makes the write-ahead log end exactly with a block. */
+static void fill_block(struct fixture *f)
+{
+    enum { BLOCK_BYTES = 32768, FIRST_BYTES = 20000 };
+    static const uint8_t filler[BLOCK_BYTES];
+
+    /* The first batch shows how many bytes a batch has besides its value. */
+    size_t before = wal_bytes(f);
+    fixture_put_raw(f, STORE_DEFAULT, TEXT("filler"), bytes_of(filler, 200));
+    size_t overhead = wal_bytes(f) - before - 200;
+
+    while (wal_bytes(f) % BLOCK_BYTES < FIRST_BYTES)
+        fixture_put_raw(f, STORE_DEFAULT, TEXT("filler"), bytes_of(filler, 4000));
+    size_t left = BLOCK_BYTES - wal_bytes(f) % BLOCK_BYTES;
+    fixture_put_raw(f, STORE_DEFAULT, TEXT("filler"), bytes_of(filler, left - overhead));
+    ck_assert_uint_eq(wal_bytes(f) % BLOCK_BYTES, 0);
+}
+
+/* A lost page keeps what it had at the last sync, and then zeros. RocksDB skips from zeros to the next block, and notices
+ * nothing if a record begins there. So in this log, every second delete begins a block. */
+START_TEST(a_power_cut_may_leave_any_unsynced_page)
+{
+    enum { PAGE_BYTES = 4096 };
+    struct fixture f;
+    struct wal wal;
+    struct rng rng = rng_of((uint64_t)_i);
+    uint64_t synced = rng_between(&rng, 1, DELETES / 2);
+    size_t synced_bytes = 0;
+    open_with_messages(&f, ON_ROCKS);
+    for (uint64_t n = 1; n <= DELETES; n++) {
+        if (n % 2 == 0)
+            fill_block(&f);
+        apply_delete(&f, n, n == synced);
+        if (n == synced)
+            synced_bytes = wal_bytes(&f);
+    }
+    close_and_read_wal(&f, &wal);
+
+    struct buf *file = &wal.contents[0];
+    for (size_t at = synced_bytes; at < file->len;) {
+        size_t page_end = MIN((at / PAGE_BYTES + 1) * PAGE_BYTES, file->len);
+        if (rng_between(&rng, 1, 3) == 1)
+            memset(file->data + at, 0, page_end - at);
+        at = page_end;
+    }
+    assert_ok(file_write_atomic(wal.paths[0], buf_bytes(file), 0600, NULL));
+
+    assert_ok(fixture_try(&f));
+    ck_assert_uint_ge(count_whole_deletes(&f), synced);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_gap_before_a_synced_batch_is_not_cut)
+{
+    enum { KEPT = 4, IN_OLD_FILE = 7, SYNCED = 9 };
+    struct fixture f;
+    struct wal wal;
+    size_t ends[DELETES + 1];
+    open_with_messages(&f, ON_ROCKS);
+    apply_all_deletes(&f, SYNCED, ends);
+    close_and_read_wal(&f, &wal);
+
+    split_file(&wal, ends[IN_OLD_FILE]);
+    assert_ok(file_write_atomic(wal.paths[0], bytes_of(wal.contents[0].data, ends[KEPT]), 0600, NULL));
+    expect_refusal(&f, &wal, "has a gap");
+    ck_assert_uint_eq(count_whole_deletes(&f), DELETES);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* Both column families have a gap, but one has more batches before it, from a table. No cut can make them equal. */
+START_TEST(a_gap_that_a_table_has_passed_is_not_cut)
+{
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    flush_only(&f, _i);
+    size_t first_file_bytes = wal_bytes(&f);
+    apply_delete(&f, 2, false);
+    size_t second_delete_bytes = wal_bytes(&f) - first_file_bytes;
+    apply_delete(&f, 3, false);
+    close_and_read_wal(&f, &wal);
+
+    const struct buf *newest = &wal.contents[1];
+    struct bytes third_delete = bytes_of(newest->data + second_delete_bytes, newest->len - second_delete_bytes);
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    assert_ok(file_write_atomic(wal.paths[1], third_delete, 0600, NULL));
+    expect_refusal(&f, &wal, "has a gap");
+    ck_assert_uint_eq(count_whole_deletes(&f), 3);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* Nothing is lost that a power cut could not lose, so the store opens. */
+START_TEST(a_missing_log_without_synced_batches_is_reported)
+{
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, false);
+    close_and_read_wal(&f, &wal);
+
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    assert_ok(fixture_try(&f));
+    ck_assert(store_has_damaged_wal(f.store));
+    ck_assert_uint_eq(count_whole_deletes(&f), 0);
     wal_done(&wal);
     fixture_done(&f);
 }
@@ -367,6 +544,7 @@ END_TEST
 Suite *suite_wal(void)
 {
     Suite *suite = UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                              a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
                               nothing_is_written_after_a_failed_write, a_lost_first_file_is_noticed,
                               markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
@@ -374,6 +552,9 @@ Suite *suite_wal(void)
     tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, a_lost_older_file_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, the_unsynced_end_may_be_lost, 0, ROCKS_COLUMN_FAMILIES);
+    tcase_add_loop_test(loops, a_power_cut_may_keep_the_newer_of_two_files, 0, 2);
+    tcase_add_loop_test(loops, a_power_cut_may_leave_any_unsynced_page, 0, 20);
+    tcase_add_loop_test(loops, a_gap_that_a_table_has_passed_is_not_cut, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, random_damage_splits_no_delete_and_loses_no_synced_one, 0, (int)unit_rounds(200));
     suite_add_tcase(suite, loops);
     return suite;
