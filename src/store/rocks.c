@@ -178,6 +178,8 @@ static enum err open_error(char *error, const char *path, struct why *why)
                       path);
     else if (strstr(error, "SST file is ahead of WALs") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "it ends before the tables do; " STORE_RESYNC);
+    else if (strstr(error, "No space left on device") != NULL)
+        err = why_set(why, ERR_DISK_FULL, "the disk of '%s' is full: free some space and start again", path);
     else if (is_corruption(error) || strstr(error, "Column family not found") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
     else

@@ -253,6 +253,13 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
 
 enum err rocks_options_keep_wal(struct rocks_options *options, struct why *why)
 {
+    /* RocksDB writes a table anyway when a memtable becomes full. The log can have the rows of all memtables that a column
+     * family had before, so the first one must be larger than those together. */
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
+        rocksdb_options_t *own = options->column_families[cf];
+        size_t memtables = (size_t)rocksdb_options_get_max_write_buffer_number(own) + 1;
+        rocksdb_options_set_write_buffer_size(own, memtables * rocksdb_options_get_write_buffer_size(own));
+    }
     return add_options("avoid_flush_during_recovery=true;", &options->db, why);
 }
 

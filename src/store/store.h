@@ -90,6 +90,7 @@ void store_options_init(struct store_options *options);
  *                             exists
  *         ERR_BAD_CONFIG      an option is out of range, or the directory has STORE_UNFINISHED
  *         ERR_LOCKED          another process has opened it
+ *         ERR_DISK_FULL       the disk has no space for the files that a start writes
  *         ERR_DISK_FAILED     why has the error of the disk */
 MUST_USE enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why);
 void store_close(struct store *store); /* NULL is allowed. Asserts that no iterator is open. */

@@ -493,6 +493,42 @@ START_TEST(a_dropped_delete_log_is_noticed)
 }
 END_TEST
 
+static int count_tables(struct fixture *f)
+{
+    struct file_names names;
+    char *dir = store_path_in(f->dir, "db");
+    int count = 0;
+    assert_ok(file_list(dir, &names, NULL));
+    for (size_t i = 0; i < names.count; i++)
+        count += strstr(names.items[i], ".sst") != NULL;
+    file_names_done(&names);
+    free(dir);
+    return count;
+}
+
+/* A node was killed during a flush, so the log has the rows of two memtables. Then it starts on a nearly full disk. */
+START_TEST(a_start_without_space_writes_no_table)
+{
+    enum { MIB = 1 << 20, WAL_MIB = 6, MEMTABLE_MIB = 4 };
+    static const uint8_t value[MIB];
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    for (uint8_t key = 0; key < WAL_MIB; key++)
+        fixture_put_raw(&f, STORE_MESSAGES, bytes_of(&key, 1), bytes_of(value, sizeof(value)));
+    fixture_close(&f);
+    ck_assert_int_eq(count_tables(&f), 0);
+
+    struct engine *engine = rocks_new(f.dir);
+    atomic_store(&engine->reserve_bytes, UINT64_MAX / 2);
+    f.options.memtable_bytes = 4 * MEMTABLE_MIB * MIB;
+    struct store *store;
+    assert_ok(store_open_on(engine, &f.options, &store, &f.why));
+    store_close(store);
+    ck_assert_int_eq(count_tables(&f), 0);
+    fixture_done(&f);
+}
+END_TEST
+
 /* Writes a batch while no file may grow. As on a full disk, the write to the write-ahead log fails. */
 static enum err write_without_space(struct fixture *f)
 {
@@ -543,10 +579,11 @@ END_TEST
 
 Suite *suite_wal(void)
 {
-    Suite *suite = UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
-                              a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
-                              nothing_is_written_after_a_failed_write, a_lost_first_file_is_noticed,
-                              markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
+    Suite *suite =
+        UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                   a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
+                   a_start_without_space_writes_no_table, nothing_is_written_after_a_failed_write,
+                   a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
