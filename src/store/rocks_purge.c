@@ -222,6 +222,15 @@ static struct map *index_tables(const rocksdb_livefiles_t *files)
     return ret;
 }
 
+/* Returns whether `name` is a file of the write-ahead log with a number <= newest, or a copy of one. A job that rotates
+ * logs leaves copies such as 000017.log.1 and 000017.log.gz, which have the same payloads. */
+static bool is_old_wal(const char *name, uint64_t newest)
+{
+    char *end;
+    uint64_t number = strtoull(name, &end, 10);
+    return end != name && strncmp(end, ".log", strlen(".log")) == 0 && number <= newest;
+}
+
 /* Returns the reason why files with purged rows still exist (see store_purge), or NULL if there are none. */
 static const char *find_old_files(const struct rocks *rocks, const struct store_purge *purge,
                                   const struct file_names *names)
@@ -234,7 +243,7 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
     for (size_t i = 0; i < names->count && kept == NULL; i++)
         if (is_old(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
-        else if (is_old(names->items[i], "", ".log", purge->log, &number))
+        else if (is_old_wal(names->items[i], purge->log))
             kept = kept_by_log;
         else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";

@@ -227,6 +227,27 @@ START_TEST(a_purge_waits_until_the_write_ahead_log_is_gone)
 }
 END_TEST
 
+START_TEST(a_rotated_copy_of_the_write_ahead_log_blocks_a_purge)
+{
+    struct fixture f;
+    struct store_purge without_keys = {0};
+    const char *kept;
+    fixture_open(&f, ON_ROCKS);
+    char *copy = store_path_in(f.dir, "db/000004.log.1.gz");
+    assert_ok(file_write_atomic(copy, TEXT("payloads"), 0600, NULL));
+
+    for (int attempt = 0; attempt < 3; attempt++) {
+        assert_ok(store_purge(f.store, &without_keys, &kept, &f.why));
+        ck_assert_pstr_eq(kept, "write_ahead_log");
+    }
+    ck_assert(file_is_there(copy)); /* Lethe has not made this file, so it must not remove it */
+
+    store_purge_done(&without_keys);
+    free(copy);
+    fixture_done(&f);
+}
+END_TEST
+
 /* The keys of the delete log sort between those of other families, but are in other tables. */
 START_TEST(removed_delete_records_are_in_no_file)
 {
@@ -784,6 +805,7 @@ Suite *suite_purge(void)
     tcase_add_loop_test(tests, an_old_table_that_nothing_reads_is_removed, 0, 2);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
     tcase_add_test(tests, a_purge_waits_until_the_write_ahead_log_is_gone);
+    tcase_add_test(tests, a_rotated_copy_of_the_write_ahead_log_blocks_a_purge);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
     tcase_add_test(tests, a_purge_rewrites_only_the_tables_with_garbage);
