@@ -192,9 +192,11 @@ START_TEST(a_replica_applies_its_log_before_it_gets_rows)
     struct world *world = test_world(3, &leader);
     node_id away = follower_of(leader);
     world_run(world, 3000); /* a node syncs rows several times after its start, and then every ten seconds */
+    world->machines[away].is_background_stalled = true; /* or a flush would save the rows */
     send_many(world, leader, 300);
     world_run(world, 3000);
     world_crash(world, away, 0);
+    world->machines[away].is_background_stalled = false;
     uint64_t index = delete_range(world, leader, 100, 200);
     send_many(world, leader, 3);
     struct test_call call = order(world, leader, NODE_CALL_COMPACT, 0, false, 5000);
