@@ -75,7 +75,13 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     FAILPOINT("members.began");
     store_batch_free(batch);
     buf_done(&row);
-    return err;
+    if (err != OK)
+        return err;
+
+    /* A restore needs these rows to read the Raft log of this directory. The first regular flush may be days away, so put
+     * them into a table now, where the loss of the write-ahead log cannot take them. On a full disk, they must wait. */
+    err = store_flush(node->store, why);
+    return err == ERR_DISK_FULL ? OK : err;
 }
 
 /* Makes this blank node a member of a new or existing cluster, and restarts the node's Raft groups. Blocks the loop

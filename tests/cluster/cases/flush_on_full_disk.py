@@ -19,8 +19,11 @@ FLUSH_BYTES = 24 * MIB  # with this much memory, a flush is due after so many by
 MESSAGES = "/v1/channels/2/big/messages"
 
 
-def tables(node):
-    return [name for name in os.listdir(os.path.join(node.data_dir, "db")) if name.endswith(".sst")]
+def has_flushed_messages(node):
+    """The first tables have only the identity of the node, and are small."""
+    with contextlib.suppress(FileNotFoundError):  # a compaction has replaced a table meanwhile
+        return any(os.path.getsize(path) > MIB for path in faults.files_of(node.data_dir, "db/*.sst"))
+    return False
 
 
 def send(node, size):
@@ -56,7 +59,7 @@ def run(context):
     ask(node, "DELETE", f"{MESSAGES}/2", expect_status=200)
     statuses = [node.get(f"{MESSAGES}/{seq}")[0] for seq in (1, 2, 3)]
     expect(statuses == [410, 410, 200], f"reads give {statuses}")
-    expect(not tables(node), "a table was written")
+    expect(not has_flushed_messages(node), "a table was written")
 
     disk.empty()
-    wait_until(lambda: tables(node), PATIENCE, "the table is written")
+    wait_until(lambda: has_flushed_messages(node), PATIENCE, "the table is written")
