@@ -5,8 +5,6 @@
  * a scratch store, and the log is applied there. */
 #include "restore/replica.h"
 
-#include <inttypes.h>
-
 #include "msg/install.h"
 #include "wire/marker.h"
 
@@ -49,7 +47,7 @@ static enum err walk_log(struct store *store, struct replica *replica, uint64_t 
 enum replica_condition {
     REPLICA_ABSENT,     /* the node has none, or has removed it */
     REPLICA_WHOLE,      /* it is usable, even if the end of its log is lost */
-    REPLICA_LACKS_ROWS, /* its rows end before its log begins */
+    REPLICA_LACKS_ROWS, /* its rows end before its log begins, so only the rows are usable */
     REPLICA_INSTALLING, /* an install has begun to change its rows, and did not finish */
 };
 
@@ -88,7 +86,8 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     }
     /* The node has recorded that every write acknowledged before current.time_ms has an index up to
      * current.log_index. That time holds for this replica only if its log can be read that far. */
-    if (replica->last.index >= current.log_index)
+    raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
+    if (usable_to >= current.log_index)
         replica->known_ms = current.time_ms;
     /* Entries are lost if the readable log ends before the stored one, or before what the promise file records. */
     replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
@@ -106,24 +105,27 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     *ret = (struct replica){.slot = slot};
     store_value_init(&value);
     enum err err = survey(source->store, ret, &value, &condition);
-    if (err == OK && condition == REPLICA_WHOLE)
+    bool is_usable = condition == REPLICA_WHOLE || condition == REPLICA_LACKS_ROWS;
+    if (err == OK && is_usable)
         err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK) {
         ret->last = (struct raft_pos){.term = UINT64_MAX, .index = UINT64_MAX};
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
     }
-    if (condition == REPLICA_LACKS_ROWS)
-        return why_set(why, ERR_CORRUPT,
-                       "its disk has lost the rows between log index %" PRIu64 " and the beginning of its log",
-                       ret->applied.index);
     if (condition == REPLICA_INSTALLING)
         return why_set(why, ERR_CORRUPT, "its node has stopped in the middle of a catch-up");
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
+
+    /* The log cannot be applied to rows that end before it begins. Such a replica is as old as its rows. */
+    if (condition == REPLICA_LACKS_ROWS) {
+        ret->unusable_end = ret->last;
+        ret->last = ret->committed = ret->applied;
+    }
     assert(ret->applied.index <= ret->committed.index);
     assert(ret->committed.index <= ret->last.index);
-    ret->source = condition == REPLICA_WHOLE ? source : NULL;
+    ret->source = is_usable && ret->last.index > 0 ? source : NULL;
     return OK;
 }
 

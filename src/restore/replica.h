@@ -13,6 +13,8 @@ struct replica {
     struct raft_pos applied, committed, last;
     uint64_t known_ms; /* the log has every write that was acknowledged before this time; 0: unknown */
     bool has_lost_log; /* the node had acknowledged entries after `last` */
+    /* If the disk has lost the rows between `applied` and the beginning of the log: the end of that log. Otherwise 0. */
+    struct raft_pos unusable_end;
 };
 
 /* Whether a log that ends at `a` is more up to date than one that ends at `b` (Raft thesis, section 3.6.1). */
@@ -25,8 +27,7 @@ static inline bool pos_is_newer(struct raft_pos a, struct raft_pos b)
 typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 
 /* Fills *ret from a data directory. ret->source is NULL if the directory has no usable replica of the slot.
- * Errors: as the reads of store.h; ERR_CORRUPT also if the replica is quarantined, its rows end before its log
- * begins, or an install is unfinished. ret->last is then the last entry that the replica knows of. If that is unknown,
+ * Errors: as the reads of store.h; ERR_CORRUPT also if the replica is quarantined, or an install is unfinished. ret->last is then the last entry that the replica knows of. If that is unknown,
  * it is the highest possible one, because the replica may be the newest source. */
 MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret,
                                  struct why *why);

@@ -137,13 +137,19 @@ static enum err ignore_rows(void *restore, struct bytes rows, struct why *why)
     return report_progress(restore, why);
 }
 
-/* Leaves out a damaged replica. If an older source then decides, the report lists the slot as outdated. */
+/* Notes that a replica had entries up to `last`, which the restore cannot use. If an older source then decides, the
+ * report lists the slot as outdated. */
+static void note_damaged(struct restore *restore, struct raft_pos last)
+{
+    if (pos_is_newer(last, restore->damaged[restore->slot]))
+        restore->damaged[restore->slot] = last;
+}
+
 static void skip_replica(struct restore *restore, const struct restore_source *source, struct raft_pos last,
                          const struct why *fault)
 {
     warn_of_slot(restore, source, "is not used", fault->text);
-    if (pos_is_newer(last, restore->damaged[restore->slot]))
-        restore->damaged[restore->slot] = last;
+    note_damaged(restore, last);
 }
 
 /* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is skipped, so that
@@ -157,11 +163,20 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         const struct restore_source *source = &restore->options.sources[i];
         if (source->store == NULL)
             continue;
-        if (replica_survey(source, restore->slot, &found[count], &fault) != OK)
-            skip_replica(restore, source, found[count].last, &fault);
-        else
-            count += found[count].source != NULL;
+
+        struct replica *replica = &found[count];
+        if (replica_survey(source, restore->slot, replica, &fault) != OK) {
+            skip_replica(restore, source, replica->last, &fault);
+            continue;
+        }
+        if (replica->unusable_end.index > 0) {
+            warn_of_slot(restore, source, "lacks its last writes",
+                         "its disk has lost rows that its Raft log no longer has");
+            note_damaged(restore, replica->unusable_end);
+        }
+        count += replica->source != NULL;
     }
+
     qsort(found, count, sizeof(*found), newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         struct snapshot_counts counts;

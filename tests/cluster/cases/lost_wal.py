@@ -67,28 +67,66 @@ def in_a_cluster(context):
     context.finish(cluster)
 
 
+def new_single_node(context, name):
+    data_dir = os.path.join(context.directory, name + "-data")
+    return new_node(context, name, 1, data_dir, f"127.0.0.1:{free_port()}", "test", 1)
+
+
+def send(node, count):
+    for number in range(count):
+        served(node, "POST", MESSAGES, {"payload": "x", "client_msg_no": str(number)})
+
+
 def start_alone(context, name, **start):
     """Returns a single node that has three messages in a table, and the delete of the second only in its logs."""
-    data_dir = os.path.join(context.directory, name + "-data")
-    node = new_node(context, name, 1, data_dir, f"127.0.0.1:{free_port()}", "test", 1)
-    node.start().wait_ready()
-    for number in range(3):
-        served(node, "POST", MESSAGES, {"payload": "x", "client_msg_no": str(number)})
+    node = new_single_node(context, name).start().wait_ready()
+    send(node, 3)
     node.stop()
     node.start(**start).wait_ready()
     served(node, "DELETE", MESSAGES + "/2")
     return node
 
 
-def alone(context):
-    node = start_alone(context, "alone")
+def expect_restore(context, node, expected_seqs):
+    """Removes the write-ahead log of a single node, and follows the advice of its error."""
     node.kill()
     damage_wal(node, os.remove)
     expect_refusal(node)
 
-    restored = restore(context, "restored", [node.data_dir], 1).start().wait_ready()
+    name = os.path.basename(node.data_dir) + "-restored"
+    restored = restore(context, name, [node.data_dir], 1).start().wait_ready()
     seqs = sorted(whole_channel(restored, (2, "room"))[0])
-    expect(seqs == [1, 3], f"the restored node has {seqs}")
+    expect(seqs == expected_seqs, f"the restored node has {seqs}")
+
+
+def alone(context):
+    expect_restore(context, start_alone(context, "alone"), [1, 3])
+
+
+def young(context):
+    """The node has not been stopped yet, and has too few rows for a flush."""
+    node = new_single_node(context, "young").start().wait_ready()
+    send(node, 3)
+    served(node, "DELETE", MESSAGES + "/2")
+    expect_restore(context, node, [1, 3])
+
+
+def after_a_truncation(context):
+    """The Raft log no longer has the lost rows. The restore says so, and still gives what the tables have."""
+    node = start_alone(context, "truncated")
+    served(node, "POST", MESSAGES, {"payload": "x"})
+    served(node, "POST", "/v1/admin/log:compact", {"keep": 0})
+    node.kill()
+    damage_wal(node, os.remove)
+    expect_refusal(node)
+
+    into = os.path.join(context.directory, "incomplete")
+    lethed(
+        "restore", "--from", node.data_dir, "--data-dir", into, "--yes", code=1, text="Lost: the messages and deletes"
+    )
+    restored = restore(context, "accepted", [node.data_dir], 1, "--accept-missing-slots").start().wait_ready()
+    seqs = sorted(whole_channel(restored, (2, "room"))[0])
+    expect(seqs == [1, 2, 3], f"the restored node has {seqs}")
 
 
 def between_two_flushes(context):
@@ -106,5 +144,7 @@ def between_two_flushes(context):
 
 def run(context):
     alone(context)
+    young(context)
+    after_a_truncation(context)
     between_two_flushes(context)
     in_a_cluster(context)

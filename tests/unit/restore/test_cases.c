@@ -277,7 +277,7 @@ START_TEST(a_replica_whose_rows_end_before_its_log_is_a_loss)
         store_close(store);
         ck_assert(restore(2) == OK && result.report.messages == 2);
         ck_assert_uint_eq(result.report.outdated_count, 1);
-        ck_assert(has_warning("'source 1': slot 0 is not used: its disk has lost the rows"));
+        ck_assert(has_warning("'source 1': slot 0 lacks its last writes: its disk has lost rows"));
         sources[2] = past_backup(past, NULL);
         ck_assert(restore(3) == OK && !restore_has_losses(&result.report));
         end();
