@@ -781,6 +781,41 @@ static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
     return open_error(error, rocks->path, why);
 }
 
+static void close_db(struct rocks *rocks)
+{
+    if (rocks->db == NULL)
+        return;
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+        rocksdb_column_family_handle_destroy(rocks->handles[cf]);
+    rocksdb_close(rocks->db);
+    rocks->db = NULL;
+}
+
+/* RocksDB reads past a gap in the write-ahead log, which gives a state that never existed. If that has happened, opens the
+ * database again, read-only, with only the part of the log before the gap. */
+static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
+{
+    uint64_t last_before_gap;
+    rocks->has_gap = rocks_find_common_gap(&rocks->engine, &last_before_gap);
+    if (!rocks->has_gap)
+        return OK;
+
+    close_db(rocks);
+    enum err err = rocks_plan_cut(rocks, last_before_gap, &rocks->gap_cut, why);
+    if (err != OK)
+        return err;
+
+    /* RocksDB reads the whole log into memory, so the preview is not needed afterwards. */
+    struct rocks_wal_preview preview;
+    err = rocks_preview_cut(&rocks->gap_cut, &preview, why);
+    if (err == OK) {
+        rocksdb_options_set_wal_dir(rocks->options.db, preview.dir);
+        err = open_db(rocks, true, why);
+    }
+    enum err removed = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
+    return err == OK ? removed : err;
+}
+
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -804,6 +839,8 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
     rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
     err = open_db(rocks, options->read_only, why);
+    if (err == OK && options->read_only)
+        err = reopen_before_gap(rocks, why);
     if (err != OK)
         return err;
 
@@ -822,11 +859,8 @@ static void rocks_close(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
     rocks_space_stop(&rocks->space);
-    if (rocks->db != NULL) {
-        for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-            rocksdb_column_family_handle_destroy(rocks->handles[cf]);
-        rocksdb_close(rocks->db);
-    }
+    close_db(rocks);
+    rocks_wal_cut_done(&rocks->gap_cut);
 
     if (rocks->write_options != NULL)
         rocksdb_writeoptions_destroy(rocks->write_options);

@@ -7,6 +7,7 @@
 #include "store/engine.h"
 #include "store/layout.h"
 #include "store/rocks_options.h"
+#include "sys/file.h"
 #include "sys/thread.h"
 
 /* State of the thread that keeps compactions from filling the disk (rocks_space.c). */
@@ -19,6 +20,14 @@ struct rocks_space {
     bool must_end, is_watching, has_stopped;
     struct mutex switching;               /* if both mutexes are needed, take `lock` first */
     bool compacts[ROCKS_COLUMN_FAMILIES]; /* automatic compactions are on; guarded by `switching` */
+};
+
+/* Where the write-ahead log is to end (rocks_wal_files.c). */
+struct rocks_wal_cut {
+    struct file_names files;  /* the paths of all its files, oldest first */
+    size_t last_file;         /* the index of the last file that keeps anything; later ones become empty */
+    uint64_t last_file_bytes; /* what that file keeps */
+    bool removes_bytes;       /* false: the log already ends there */
 };
 
 struct rocks {
@@ -40,6 +49,9 @@ struct rocks {
     char *promise;    /* owned; path of the promise file */
     int promise_fd;   /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
+    /* Only if read-only: the write-ahead log has a gap, and the database was opened as if `gap_cut` had been made. */
+    bool has_gap;
+    struct rocks_wal_cut gap_cut;
     /* A table is damaged, so nothing is compacted. The file `damage` preserves this flag across restarts. */
     atomic_bool is_damaged;
     bool was_damaged; /* the value of is_damaged when the database was opened */
@@ -106,13 +118,28 @@ MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_num
 uint64_t rocks_batch_number(struct bytes batch);
 /* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number. */
 bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
+/* Call it when a database that is open read-only has passed all checks, with its last batch. Makes the files agree with
+ * what was checked: if the database was read up to a gap, the log is cut there. Sets *ret_is_intact to whether the log
+ * exists, and ended with that batch. Errors: as in sys/file.h */
+MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why);
 
 /* rocks_wal_files.c. Returns the size of all files of the write-ahead log; 0: unknown. */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
-/* Sets *ret_is_intact to whether the write-ahead log exists and has no bytes after last_batch. With `cuts`, it removes
- * these bytes durably. The database must not be open for writing. Errors: as in sys/file.h */
-MUST_USE enum err rocks_examine_wal(struct engine *engine, uint64_t last_batch, bool cuts, bool *ret_is_intact,
-                                    struct why *why);
+/* Plans the cut that makes the write-ahead log end with last_batch. Call rocks_wal_cut_done, also after an error.
+ * This function and the next three have the errors of sys/file.h. The database must not be open for writing. */
+MUST_USE enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret,
+                                 struct why *why);
+MUST_USE enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why); /* changes the files durably */
+/* A temporary directory in which this process sees the write-ahead log as it would be after a cut. */
+struct rocks_wal_preview {
+    char *dir; /* owned */
+    int *fds;  /* owned; the files to which the links in `dir` point */
+    size_t fds_count;
+};
+/* Creates a preview. Call rocks_wal_preview_done, also after an error. */
+MUST_USE enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why);
+MUST_USE enum err rocks_wal_preview_done(struct rocks_wal_preview *preview, struct why *why);
+void rocks_wal_cut_done(struct rocks_wal_cut *cut); /* it may be all zero */
 /* Lets an existing database open on a nearly full disk. Call it before the database is opened for writing. */
 MUST_USE enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why);
 

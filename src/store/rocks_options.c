@@ -251,15 +251,19 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     return OK;
 }
 
-enum err rocks_options_keep_wal(struct rocks_options *options, struct why *why)
+enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why)
 {
-    /* RocksDB writes a table anyway when a memtable becomes full. The log can have the rows of all memtables that a column
-     * family had before, so the first one must be larger than those together. */
+    /* RocksDB also writes a table when one of three limits is reached. Raise each by what the old log takes of it, so that
+     * only new rows count. The smallest rows take four times as much in a memtable as in the log. */
+    uint64_t memtable_bytes = 4 * wal_bytes;
+    rocksdb_options_t *db = options->db;
+    rocksdb_options_set_max_total_wal_size(db, rocksdb_options_get_max_total_wal_size(db) + wal_bytes);
+    rocksdb_options_set_db_write_buffer_size(db, rocksdb_options_get_db_write_buffer_size(db) + memtable_bytes);
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
         rocksdb_options_t *own = options->column_families[cf];
-        size_t memtables = (size_t)rocksdb_options_get_max_write_buffer_number(own) + 1;
-        rocksdb_options_set_write_buffer_size(own, memtables * rocksdb_options_get_write_buffer_size(own));
+        rocksdb_options_set_write_buffer_size(own, rocksdb_options_get_write_buffer_size(own) + memtable_bytes);
     }
+
     return add_options("avoid_flush_during_recovery=true;", &options->db, why);
 }
 

@@ -16,7 +16,8 @@
  * The database is consistent if both column families have marker 0 and one other marker, with the same number.
  *
  * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have such a
- * gap, since a flush first syncs the log. So it is the same in both column families, and cutting the log there removes it. */
+ * gap, since a flush first syncs the log. So it is the same in both column families. A database that is opened read-only
+ * is read only up to such a gap. If it passes the checks in that state, the log is cut there. */
 #include <inttypes.h>
 
 #include "store/internal.h"
@@ -139,4 +140,21 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
 
     *ret_last_before = markers[ROCKS_DEFAULT].second_lowest;
     return markers[ROCKS_DELETE_LOG].second_lowest == *ret_last_before;
+}
+
+enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why)
+{
+    struct rocks *rocks = rocks_of(engine);
+    assert(rocks->is_read_only);
+    *ret_is_intact = false;
+    if (rocks->has_gap)
+        return rocks_make_cut(&rocks->gap_cut, why);
+
+    /* RocksDB skips a damaged end by itself, so this cut is only planned, to see whether there is one. RocksDB always
+     * has a file for the next batch: if there is none, another program has removed it. */
+    struct rocks_wal_cut cut;
+    enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
+    *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;
+    rocks_wal_cut_done(&cut);
+    return err;
 }

@@ -3,14 +3,18 @@
  * called while it is open.
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is one
- * record, which is divided into fragments so that none crosses the end of a block. RocksDB verifies their checksums; this
- * file only finds where a batch ends. */
+ * record, which is divided into fragments so that none crosses the end of a block. This file reads them only to find where
+ * a batch ends. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/alloc.h"
+#include "base/crc.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/file.h"
@@ -84,7 +88,8 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
 {
     /* When RocksDB opens a database, it writes the rows of the write-ahead log to tables. With their indexes and
      * filters, these can be larger than the log. */
-    if (rocks_has_space(rocks, 2 * rocks_wal_bytes(rocks)))
+    uint64_t wal_bytes = rocks_wal_bytes(rocks);
+    if (rocks_has_space(rocks, 2 * wal_bytes))
         return OK;
 
     /* The rows must stay in the old files. RocksDB syncs only the files that it has written itself, so a power cut
@@ -94,10 +99,10 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
     for (size_t i = 0; err == OK && i < files.count; i++)
         err = sync_file(files.items[i], why);
     file_names_done(&files);
-    return err == OK ? rocks_options_keep_wal(&rocks->options, why) : err;
+    return err == OK ? rocks_options_keep_wal(&rocks->options, wal_bytes, why) : err;
 }
 
-/* ---- what follows a batch ----------------------------------------------------------------------- */
+/* ---- where a batch ends ------------------------------------------------------------------------- */
 
 /* Reads the records of one file, from its beginning. */
 struct wal_reader {
@@ -106,7 +111,14 @@ struct wal_reader {
     struct buf record; /* the last one that was read */
 };
 
-/* Appends the next fragment to reader->record. Errors: ERR_NOT_FOUND  no whole fragment follows; and as file_pread */
+/* Returns the checksum in the header of a fragment: a CRC32C, which RocksDB rotates and offsets. */
+static uint32_t checksum_of(uint8_t type, struct bytes contents)
+{
+    uint32_t crc = crc32c_more(crc32c(bytes_of(&type, 1)), contents);
+    return (crc >> 15 | crc << 17) + UINT32_C(0xa282ead8);
+}
+
+/* Appends the next fragment to reader->record. Errors: ERR_NOT_FOUND  no intact fragment follows; and as file_pread */
 static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret_type, struct why *why)
 {
     /* The end of a block is padding if no header fits there. */
@@ -116,22 +128,30 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
         left_in_block = BLOCK_BYTES;
     }
 
-    uint8_t header[HEADER_BYTES];
+    uint8_t raw[HEADER_BYTES];
     size_t got;
-    enum err err = file_pread(reader->fd, header, sizeof(header), reader->offset, &got, why);
+    enum err err = file_pread(reader->fd, raw, sizeof(raw), reader->offset, &got, why);
     if (err != OK)
         return err;
-    if (got < sizeof(header))
+
+    struct reader header = reader_of(bytes_of(raw, got));
+    uint32_t checksum = reader_le32(&header);
+    size_t len = reader_le16(&header);
+    uint8_t type = reader_u8(&header);
+    if (header.failed || type < FRAGMENT_WHOLE || type > FRAGMENT_LAST || HEADER_BYTES + len > left_in_block)
         return ERR_NOT_FOUND;
 
-    size_t len = header[4] | (size_t)header[5] << 8;
-    *ret_type = header[6];
-    if (*ret_type < FRAGMENT_WHOLE || *ret_type > FRAGMENT_LAST || HEADER_BYTES + len > left_in_block)
+    uint8_t contents[BLOCK_BYTES];
+    err = file_pread(reader->fd, contents, len, reader->offset + HEADER_BYTES, &got, why);
+    if (err != OK)
+        return err;
+    if (got < len || checksum != checksum_of(type, bytes_of(contents, len)))
         return ERR_NOT_FOUND;
 
-    err = file_pread(reader->fd, buf_extend(&reader->record, len), len, reader->offset + HEADER_BYTES, &got, why);
+    buf_append(&reader->record, contents, len);
     reader->offset += HEADER_BYTES + len;
-    return err == OK && got < len ? ERR_NOT_FOUND : err;
+    *ret_type = type;
+    return OK;
 }
 
 /* Errors: as read_fragment */
@@ -146,75 +166,152 @@ static enum err read_record(struct wal_reader *reader, struct why *why)
     }
 }
 
-/* The beginning of a file that has only batches up to a number. */
-struct wal_prefix {
-    uint64_t bytes;
-    bool has_batch;
-};
-
-static enum err find_prefix(int fd, uint64_t last_batch, struct wal_prefix *ret, struct why *why)
+/* Sets *ret_bytes to the length of the file's first batches, as long as they are intact and not after last_batch. */
+static enum err find_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
 {
-    struct wal_reader reader = {.fd = fd, .record = BUF_INIT};
-    enum err err;
-    *ret = (struct wal_prefix){0};
-    while ((err = read_record(&reader, why)) == OK) {
-        /* RocksDB writes a record without a marker when it opens a database. */
-        uint64_t number = rocks_batch_number(buf_bytes(&reader.record));
-        if (number > last_batch)
-            break;
-
-        ret->bytes = reader.offset;
-        ret->has_batch |= number != 0;
-        if (number == last_batch)
-            break;
-    }
-    buf_done(&reader.record);
-    return err == ERR_NOT_FOUND ? OK : err;
-}
-
-static enum err truncate_file(int fd, const char *path, uint64_t bytes, struct why *why)
-{
-    if (ftruncate(fd, (off_t)bytes) != 0)
-        return why_set(why, ERR_DISK_FAILED, "cannot truncate '%s': %s", path, strerror(errno));
-    return file_sync_data(fd, why);
-}
-
-/* Finds the prefix of one file. Sets *ret_has_rest to whether bytes follow it, and with `cuts` removes them. */
-static enum err examine_file(const char *path, uint64_t last_batch, bool cuts, struct wal_prefix *ret_prefix,
-                             bool *ret_has_rest, struct why *why)
-{
-    int fd;
-    uint64_t bytes;
-    enum err err = file_size(path, &bytes, why);
-    if (err == OK)
-        err = file_open(path, cuts ? O_RDWR : O_RDONLY, 0, &fd, why);
+    struct wal_reader reader = {.record = BUF_INIT};
+    enum err err = file_open(path, O_RDONLY, 0, &reader.fd, why);
     if (err != OK)
         return err;
 
-    err = find_prefix(fd, last_batch, ret_prefix, why);
-    *ret_has_rest = ret_prefix->bytes < bytes;
-    if (err == OK && cuts && *ret_has_rest)
-        err = truncate_file(fd, path, ret_prefix->bytes, why);
+    *ret_bytes = 0;
+    while ((err = read_record(&reader, why)) == OK) {
+        uint64_t number = rocks_batch_number(buf_bytes(&reader.record));
+        if (number > last_batch)
+            break;
+        if (number != 0) /* RocksDB writes a record without a marker when it opens a database */
+            *ret_bytes = reader.offset;
+    }
+
+    buf_done(&reader.record);
+    (void)close(reader.fd);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret, struct why *why)
+{
+    *ret = (struct rocks_wal_cut){0};
+    enum err err = list_files(rocks->path, &ret->files, why);
+
+    /* Go back from the newest file to the first one with a batch that stays. Older files are left alone: they may end with
+     * batches that an earlier start has skipped, whose numbers were used again. */
+    ret->last_file = ret->files.count;
+    while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
+        const char *path = ret->files.items[--ret->last_file];
+        uint64_t bytes;
+        err = file_size(path, &bytes, why);
+        if (err == OK)
+            err = find_prefix(path, last_batch, &ret->last_file_bytes, why);
+        if (err == OK && ret->last_file_bytes < bytes)
+            ret->removes_bytes = true;
+    }
+    return err;
+}
+
+void rocks_wal_cut_done(struct rocks_wal_cut *cut)
+{
+    file_names_done(&cut->files);
+}
+
+/* ---- making a cut ------------------------------------------------------------------------------- */
+
+static enum err truncate_file(const char *path, uint64_t bytes, struct why *why)
+{
+    int fd;
+    enum err err = file_open(path, O_RDWR, 0, &fd, why);
+    if (err != OK)
+        return err;
+
+    if (ftruncate(fd, (off_t)bytes) != 0)
+        err = why_set(why, ERR_DISK_FAILED, "cannot truncate '%s': %s", path, strerror(errno));
+    else
+        err = file_sync_data(fd, why);
     (void)close(fd);
     return err;
 }
 
-enum err rocks_examine_wal(struct engine *engine, uint64_t last_batch, bool cuts, bool *ret_is_intact, struct why *why)
+enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 {
-    struct file_names files = {0};
-    enum err err = list_files(rocks_of(engine)->path, &files, why);
-
-    /* RocksDB always has a file for the next batch, so someone else has removed it if there is none. */
-    *ret_is_intact = files.count > 0;
-
-    /* Go back from the newest file to the first one with a batch that stays. In this order, a crash between two cuts
-     * only shortens the log. Older files are left alone: they may end with batches that an earlier start has skipped. */
-    struct wal_prefix prefix = {0};
-    for (size_t i = files.count; err == OK && i > 0 && !prefix.has_batch; i--) {
-        bool has_rest = false;
-        err = examine_file(files.items[i - 1], last_batch, cuts, &prefix, &has_rest, why);
-        *ret_is_intact &= !has_rest;
+    /* The newest file goes first, so that a crash between two files only leaves a longer log. */
+    enum err err = OK;
+    for (size_t i = cut->files.count; err == OK && i > cut->last_file; i--) {
+        bool is_last_file = i - 1 == cut->last_file;
+        err = truncate_file(cut->files.items[i - 1], is_last_file ? cut->last_file_bytes : 0, why);
     }
-    file_names_done(&files);
+    return err;
+}
+
+/* ---- trying a cut ------------------------------------------------------------------------------- */
+
+/* Copies the first `bytes` of a file to a file in memory that has no name, so that its payloads end with this process.
+ * Closes *fd, and replaces it with the descriptor of the copy. */
+static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
+{
+    int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
+    if (copy < 0)
+        return why_set(why, ERR_IO, "cannot create a file in memory: %s", strerror(errno));
+
+    enum err err = OK;
+    uint8_t block[BLOCK_BYTES];
+    for (uint64_t at = 0; err == OK && at < bytes; at += sizeof(block)) {
+        size_t got;
+        err = file_pread(*fd, block, MIN(bytes - at, sizeof(block)), at, &got, why);
+        if (err == OK)
+            err = file_pwrite(copy, bytes_of(block, got), at, why);
+    }
+
+    (void)close(*fd);
+    *fd = copy;
+    return err;
+}
+
+/* Adds file i of the log to the preview, as a link to a descriptor of this process. */
+static enum err add_to_preview(struct rocks_wal_preview *preview, const struct rocks_wal_cut *cut, size_t i,
+                               struct why *why)
+{
+    const char *path = cut->files.items[i];
+    int *fd = &preview->fds[preview->fds_count];
+    enum err err = file_open(path, O_RDONLY, 0, fd, why);
+    if (err != OK)
+        return err;
+    preview->fds_count++;
+
+    if (i == cut->last_file)
+        err = replace_with_prefix(fd, cut->last_file_bytes, why);
+    if (err != OK)
+        return err;
+
+    char target[32];
+    (void)snprintf(target, sizeof(target), "/proc/self/fd/%d", *fd);
+    char *link = store_path_in(preview->dir, strrchr(path, '/') + 1);
+    if (symlink(target, link) != 0)
+        err = why_set(why, ERR_IO, "cannot create '%s': %s", link, strerror(errno));
+    free(link);
+    return err;
+}
+
+enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why)
+{
+    /* The data directory must not change, and its disk may be full. Containers without a writable /tmp have /dev/shm. */
+    char dir[] = "/dev/shm/lethe-wal-XXXXXX";
+    *ret = (struct rocks_wal_preview){0};
+    if (mkdtemp(dir) == NULL)
+        return why_set(why, ERR_IO, "cannot create a directory in /dev/shm: %s", strerror(errno));
+
+    ret->dir = alloc_string(dir);
+    ret->fds = alloc_array(cut->last_file + 1, sizeof(*ret->fds));
+    enum err err = OK;
+    for (size_t i = 0; err == OK && i < cut->files.count && i <= cut->last_file; i++)
+        err = add_to_preview(ret, cut, i, why);
+    return err;
+}
+
+enum err rocks_wal_preview_done(struct rocks_wal_preview *preview, struct why *why)
+{
+    enum err err = preview->dir == NULL ? OK : file_remove_tree(preview->dir, why);
+    for (size_t i = 0; i < preview->fds_count; i++)
+        (void)close(preview->fds[i]);
+    free(preview->fds);
+    free(preview->dir);
     return err;
 }

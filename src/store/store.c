@@ -356,30 +356,30 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Opens the database read-only, and the promise file. Returns false if one of them is missing or unusable. */
-static bool open_for_check(struct store *store, const struct store_options *options)
+/* Opens the database read-only, and runs check_batches. Only if it passes, a gap in the write-ahead log is cut. So a
+ * refused start changes no file, and RocksDB never writes tables from a log that has not passed. */
+static enum err check_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
+                          struct why *why)
 {
     struct engine *engine = store->engine;
     struct store_options read_only = *options;
     read_only.read_only = true;
-    if (!engine->ops->has_database(engine) || engine->ops->open(engine, &read_only, false, NULL) != OK)
-        return false;
+    bool has_promise = engine->ops->has_promise(engine);
+
+    /* The promise file is created after the database. Without it, the creation may not have ended, and open_all decides. */
+    enum err err = engine->ops->open(engine, &read_only, false, has_promise ? why : NULL);
+    if (err != OK)
+        return has_promise ? err : OK;
 
     /* Until the first flush, the identity too is only in the write-ahead log. */
     const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
-    return promise_open(engine, identity, &store->promise, NULL) == OK;
-}
+    if (has_promise)
+        err = promise_open(engine, identity, &store->promise, why);
 
-/* Accepts the write-ahead log if it has all synced batches, and makes it end with its last batch before a gap. Changes no
- * file if it fails. `store` is open read-only. */
-static enum err check_and_cut_wal(struct store *store, bool *ret_is_intact, struct why *why)
-{
     uint64_t last;
-    bool has_unsynced_gap =
-        rocks_find_common_gap(store->engine, &last) && last >= promise_get_synced_batch(store->promise);
-
-    enum err err = has_unsynced_gap ? OK : check_batches(store->engine, store->promise, &last, why);
-    return err == OK ? rocks_examine_wal(store->engine, last, has_unsynced_gap, ret_is_intact, why) : err;
+    if (err == OK)
+        err = check_batches(engine, store->promise, &last, why);
+    return err == OK ? rocks_accept_wal(engine, last, ret_is_intact, why) : err;
 }
 
 /* Examines the write-ahead log before the database is opened for writing. RocksDB then moves what is left of that log to
@@ -393,7 +393,7 @@ static enum err prepare_wal(const struct store_options *options, bool *ret_is_in
         return ERR_LOCKED;
 
     struct store store = {.engine = rocks_new(options->dir)};
-    enum err err = open_for_check(&store, options) ? check_and_cut_wal(&store, ret_is_intact, why) : OK;
+    enum err err = store.engine->ops->has_database(store.engine) ? check_wal(&store, options, ret_is_intact, why) : OK;
 
     promise_close(store.promise);
     store.engine->ops->close(store.engine);

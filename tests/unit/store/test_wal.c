@@ -99,15 +99,28 @@ static void wal_done(struct wal *wal)
     }
 }
 
+/* Returns the size of the files of the log as they are now. */
+static uint64_t bytes_on_disk(const struct wal *wal)
+{
+    uint64_t sum = 0, bytes;
+    for (uint32_t i = 0; i < wal->count; i++)
+        if (file_size(wal->paths[i], &bytes, NULL) == OK)
+            sum += bytes;
+    return sum;
+}
+
 /* Checks that the store refuses to open, and that this changes nothing: it opens when the log is put back. */
 static void expect_refusal(struct fixture *f, const struct wal *wal, const char *reason)
 {
+    uint64_t bytes_before = bytes_on_disk(wal);
     for (int attempt = 0; attempt < 2; attempt++) {
         f->options.accept_short_log = attempt == 1;
         assert_err(fixture_try(f), ERR_LOG_TOO_SHORT);
         ck_assert_msg(strstr(f->why.text, reason) != NULL, "%s", f->why.text);
         ck_assert_msg(strstr(f->why.text, STORE_RESYNC) != NULL, "%s", f->why.text);
     }
+    ck_assert_uint_eq(bytes_on_disk(wal), bytes_before);
+
     for (uint32_t i = 0; i < wal->count; i++)
         assert_ok(file_write_atomic(wal->paths[i], buf_bytes(&wal->contents[i]), 0600, NULL));
     assert_ok(fixture_try(f));
@@ -239,19 +252,20 @@ START_TEST(the_unsynced_end_may_be_lost)
 }
 END_TEST
 
-/* Moves the records from `at` on to a second file. A flush leaves two such files until it has written its table. */
+/* Moves the records of the newest file from `at` on to a new file. A flush begins such a file, and the old one stays
+ * until the table is written. */
 static void split_file(struct wal *wal, size_t at)
 {
-    const struct buf *whole = &wal->contents[0];
+    uint32_t old = wal->count - 1, new = wal->count++;
     struct buf path = BUF_INIT;
-    ck_assert_uint_eq(wal->count, 1);
-    buf_printf(&path, "%.*s000900.log", (int)(strlen(wal->paths[0]) - strlen("000000.log")), wal->paths[0]);
-    wal->paths[wal->count++] = alloc_string(buf_string(&path));
+    buf_printf(&path, "%.*s%06u.log", (int)(strlen(wal->paths[0]) - strlen("000000.log")), wal->paths[0], 900 + new);
+    wal->paths[new] = alloc_string(buf_string(&path));
     buf_done(&path);
 
-    buf_append(&wal->contents[1], whole->data + at, whole->len - at);
-    wal->contents[0].len = at;
-    assert_ok(file_write_atomic(wal->paths[1], buf_bytes(&wal->contents[1]), 0600, NULL));
+    buf_append(&wal->contents[new], wal->contents[old].data + at, wal->contents[old].len - at);
+    wal->contents[old].len = at;
+    assert_ok(file_write_atomic(wal->paths[old], buf_bytes(&wal->contents[old]), 0600, NULL));
+    assert_ok(file_write_atomic(wal->paths[new], buf_bytes(&wal->contents[new]), 0600, NULL));
 }
 
 static size_t wal_bytes(const struct fixture *f)
@@ -286,6 +300,15 @@ START_TEST(a_power_cut_may_keep_the_newer_of_two_files)
     memset(old->data + ends[KEPT], 0, old->len - ends[KEPT]);
     assert_ok(file_write_atomic(wal.paths[0], bytes_of(old->data, has_zeros ? old->len : ends[KEPT]), 0600, NULL));
 
+    /* A restore sees the same rows as a start, and changes no file. */
+    uint64_t bytes_before = bytes_on_disk(&wal);
+    f.options.read_only = true;
+    assert_ok(fixture_try(&f));
+    ck_assert_uint_eq(count_whole_deletes(&f), KEPT);
+    fixture_close(&f);
+    ck_assert_uint_eq(bytes_on_disk(&wal), bytes_before);
+
+    f.options.read_only = false;
     assert_ok(fixture_try(&f));
     ck_assert(store_has_damaged_wal(f.store));
     ck_assert_uint_eq(count_whole_deletes(&f), KEPT);
@@ -294,6 +317,32 @@ START_TEST(a_power_cut_may_keep_the_newer_of_two_files)
     fixture_reopen(&f);
     ck_assert(!store_has_damaged_wal(f.store));
     ck_assert_uint_eq(count_whole_deletes(&f), KEPT + 1);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The gap is after the oldest of three files. The newest has lost the last byte of a batch's number, so that this batch
+ * seems to be from before the gap. */
+START_TEST(a_torn_record_does_not_move_the_cut)
+{
+    enum { SYNCED = 2, KEPT = 4, IN_OLDEST = 7, IN_MIDDLE = 9 };
+    struct fixture f;
+    struct wal wal;
+    size_t ends[DELETES + 1];
+    open_with_messages(&f, ON_ROCKS);
+    apply_all_deletes(&f, SYNCED, ends);
+    close_and_read_wal(&f, &wal);
+
+    split_file(&wal, ends[IN_OLDEST]);
+    split_file(&wal, ends[IN_MIDDLE] - ends[IN_OLDEST]);
+    assert_ok(file_write_atomic(wal.paths[0], bytes_of(wal.contents[0].data, ends[KEPT]), 0600, NULL));
+    struct buf *newest = &wal.contents[2];
+    newest->data[ends[IN_MIDDLE + 1] - ends[IN_MIDDLE] - 2] = 1;
+    assert_ok(file_write_atomic(wal.paths[2], buf_bytes(newest), 0600, NULL));
+
+    assert_ok(fixture_try(&f));
+    ck_assert_uint_eq(count_whole_deletes(&f), KEPT);
     wal_done(&wal);
     fixture_done(&f);
 }
@@ -365,7 +414,7 @@ START_TEST(a_gap_before_a_synced_batch_is_not_cut)
 
     split_file(&wal, ends[IN_OLD_FILE]);
     assert_ok(file_write_atomic(wal.paths[0], bytes_of(wal.contents[0].data, ends[KEPT]), 0600, NULL));
-    expect_refusal(&f, &wal, "has a gap");
+    expect_refusal(&f, &wal, "was synced");
     ck_assert_uint_eq(count_whole_deletes(&f), DELETES);
     wal_done(&wal);
     fixture_done(&f);
@@ -506,10 +555,10 @@ static int count_tables(struct fixture *f)
     return count;
 }
 
-/* A node was killed during a flush, so the log has the rows of two memtables. Then it starts on a nearly full disk. */
+/* A node starts on a nearly full disk, and with less memory, so its log exceeds each limit at which RocksDB flushes. */
 START_TEST(a_start_without_space_writes_no_table)
 {
-    enum { MIB = 1 << 20, WAL_MIB = 6, MEMTABLE_MIB = 4 };
+    enum { MIB = 1 << 20, WAL_MIB = 6 };
     static const uint8_t value[MIB];
     struct fixture f;
     fixture_open(&f, ON_ROCKS);
@@ -520,9 +569,12 @@ START_TEST(a_start_without_space_writes_no_table)
 
     struct engine *engine = rocks_new(f.dir);
     atomic_store(&engine->reserve_bytes, UINT64_MAX / 2);
-    f.options.memtable_bytes = 4 * MEMTABLE_MIB * MIB;
+    f.options.memtable_bytes = 4 * MIB;
     struct store *store;
     assert_ok(store_open_on(engine, &f.options, &store, &f.why));
+    struct store_stats stats;
+    store_stats(store, &stats);
+    ck_assert_uint_eq(stats.immutable_memtables, 0); /* no flush has begun */
     store_close(store);
     ck_assert_int_eq(count_tables(&f), 0);
     fixture_done(&f);
@@ -579,11 +631,11 @@ END_TEST
 
 Suite *suite_wal(void)
 {
-    Suite *suite =
-        UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
-                   a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
-                   a_start_without_space_writes_no_table, nothing_is_written_after_a_failed_write,
-                   a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
+    Suite *suite = UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                              a_torn_record_does_not_move_the_cut, a_gap_before_a_synced_batch_is_not_cut,
+                              a_missing_log_without_synced_batches_is_reported, a_start_without_space_writes_no_table,
+                              nothing_is_written_after_a_failed_write, a_lost_first_file_is_noticed,
+                              markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
