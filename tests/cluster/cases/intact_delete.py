@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An acknowledged delete is only in the log of a killed node, and something before it is damaged. Its message does not
+"""An acknowledged delete is only in the Raft log of a crashed node, and something before it is damaged. Its message does not
 return in local reads of the stopped slot. A restore is the way out for a log that no other node has: it ends the log at
 the damage, and does not claim to know the delete."""
 import itertools
@@ -18,6 +18,7 @@ CI_SECONDS = 0
 SECONDS = 10
 SECRET = "/v1/channels/2/a/messages"
 NUMBERS = itertools.count()
+SYNCED_BATCH_AT = 3584  # see src/store/promise.c
 
 
 def send(node, channel, text="x"):
@@ -26,10 +27,21 @@ def send(node, channel, text="x"):
     expect(reply.status in (200, 201), reply)
 
 
+def kill_and_lose_rows(node):
+    """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone. The node may
+    have synced rows by chance, so this also clears that number in the promise file, as a torn write does."""
+    node.kill()
+    for path in faults.files_of(node.data_dir):
+        os.truncate(path, 0)
+    with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
+        promise.seek(SYNCED_BATCH_AT)
+        promise.write(bytes(8))
+
+
 def delete_and_kill(node):
     node.insist("DELETE", SECRET + "?start_seq=1&end_seq=1", expect=200)
     send(node, "later")
-    node.kill()
+    kill_and_lose_rows(node)
 
 
 def flip(node, pattern, text):
@@ -71,9 +83,11 @@ def only_voter(context):
     """The node has other slots, so it starts."""
     cluster = context.cluster(2, slot_count=2, settings={"cluster": {"replica_count": 1}}).start()
     node = cluster.leader(zlib.crc32(b"b") % 2)
+    send(node, "b")
+    cluster.wait_saved(node)
     send(node, "b", "MARK")
     send(node, "b")
-    node.kill()
+    kill_and_lose_rows(node)
     flip(node, "log/*.log", "MARK")
     node.start()
     wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
