@@ -156,7 +156,8 @@ void rocks_switch_compactions(struct rocks *rocks);
 /* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
 bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
 enum err rocks_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
-/* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), and a flush. */
+/* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), a flush, and a
+ * compaction that is running. */
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
 /* Returns whether the disk has space for a flush. A flush may use the reserve, because it frees the write-ahead log. */
 bool rocks_may_flush(struct rocks *rocks);

@@ -40,12 +40,6 @@ uint64_t rocks_flush_bytes(struct rocks *rocks)
     return rocks_property_sum(rocks, "rocksdb.cur-size-all-mem-tables");
 }
 
-bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
-{
-    struct rocks *rocks = rocks_of(engine);
-    return rocks_has_space(rocks, rocks_flush_bytes(rocks) + 2 * bytes); /* rows are written to a log and a table */
-}
-
 bool rocks_may_flush(struct rocks *rocks)
 {
     return free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES;
@@ -81,13 +75,18 @@ static uint64_t compaction_bytes(struct rocks *rocks, enum rocks_column_family c
     return MIN(tables_bytes, most);
 }
 
+static uint64_t all_compaction_bytes(struct rocks *rocks)
+{
+    return compaction_bytes(rocks, ROCKS_DEFAULT) + compaction_bytes(rocks, ROCKS_DELETE_LOG);
+}
+
 /* Returns whether automatic compactions are safe. */
 static bool may_compact(struct rocks *rocks)
 {
     /* A compaction that meets a damaged block stops all writes. */
     if (atomic_load(&rocks->is_damaged))
         return false;
-    return rocks_has_space(rocks, compaction_bytes(rocks, ROCKS_DEFAULT) + compaction_bytes(rocks, ROCKS_DELETE_LOG));
+    return rocks_has_space(rocks, all_compaction_bytes(rocks));
 }
 
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
@@ -114,6 +113,20 @@ void rocks_switch_compactions(struct rocks *rocks)
         if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, 1, &name, &value))
             space->compacts[cf] = is_on;
     mutex_unlock(&space->switching);
+}
+
+bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
+{
+    struct rocks *rocks = rocks_of(engine);
+    uint64_t needed = rocks_flush_bytes(rocks) + 2 * bytes; /* rows are written to a log and a table */
+    if (rocks_has_space(rocks, needed + all_compaction_bytes(rocks)))
+        return true;
+
+    /* The rows and an automatic compaction must not both count on the same free space. An install fills the disk faster
+     * than the watching thread looks, so decide now whether one may still begin, and leave its space to one that has. */
+    rocks_switch_compactions(rocks);
+    bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
+    return !is_compacting && rocks_has_space(rocks, needed);
 }
 
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */

@@ -429,7 +429,7 @@ void store_stats(struct store *store, struct store_stats *ret);
 /* Sets the reserve: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
 /* Returns whether the reserve (store_keep_free) would stay free after writing `bytes` of rows and flushing all rows
- * in memory to a table. */
+ * in memory to a table, and after a compaction that is running. */
 bool store_has_space(struct store *store, uint64_t bytes);
 /* Removes the unfinished tables of a store that is not open. Works on a full disk. Errors: as store_open */
 MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);
