@@ -42,7 +42,7 @@ def wait_for_compactions(cluster, node):
 def run(context):
     cluster, node = context.single(slot_count=1, settings={"storage": {"soft_free_bytes": "128MiB"}})
     disk = faults.SmallDisk(context, node.data_dir, 2000)
-    disk.fill(800 * MIB)
+    disk.fill(900 * MIB)
     node.start().wait_ready()
     # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
     for free in (520, 700):
