@@ -32,6 +32,17 @@ def flip(path, at, bit=0):
         file.write(bytes([byte ^ (1 << bit)]))
 
 
+def kill_and_lose_rows(node):
+    """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone. The node may
+    have synced rows by chance, so this also clears that number in the promise file, as a torn write does."""
+    node.kill()
+    for path in files_of(node.data_dir):
+        os.truncate(path, 0)
+    with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
+        promise.seek(3584)  # see src/store/promise.c
+        promise.write(bytes(8))
+
+
 def content_bytes(path):
     """The length of a log without the zeros at its end."""
     with open(path, "rb") as file:

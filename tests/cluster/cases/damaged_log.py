@@ -19,7 +19,7 @@ LOGS = "log/*.log"
 
 def fill(context, cluster, node):
     """Fills several log files. The entries of MIDDLE are only in an older one, and its messages are already in
-    tables. The newest file ends with small records, whose messages are in no table."""
+    tables. The newest file ends with small records, whose rows are lost, so the node needs them."""
     client = context.client(cluster)
     node.start().wait_ready()
 
@@ -47,7 +47,7 @@ def fill(context, cluster, node):
     send(CHANNEL, 6)
     client.close()
     held = {channel: read_channel(node, channel) for channel in (CHANNEL, MIDDLE)}
-    node.kill()
+    faults.kill_and_lose_rows(node)
     return held
 
 

@@ -47,7 +47,7 @@ def run(context):
         return "cannot write the rows in memory" in node.log_text() or not node.is_running()
 
     with contextlib.suppress(OSError):
-        ask(node, "POST", "/v1/admin/log:compact", {"keep": 30})
+        ask(node, "POST", "/v1/admin/log:compact", {"keep": 47})  # frees no file, and writes the others again
     wait_until(delete_until_flush, PATIENCE, "the node tries a flush", pause=0)
     expect(node.is_running(), "the node has ended")
     expect(disk.free_bytes() > 2 * MIB, f"only {disk.free_bytes()} bytes are free")

@@ -18,7 +18,6 @@ CI_SECONDS = 0
 SECONDS = 10
 SECRET = "/v1/channels/2/a/messages"
 NUMBERS = itertools.count()
-SYNCED_BATCH_AT = 3584  # see src/store/promise.c
 
 
 def send(node, channel, text="x"):
@@ -27,21 +26,10 @@ def send(node, channel, text="x"):
     expect(reply.status in (200, 201), reply)
 
 
-def kill_and_lose_rows(node):
-    """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone. The node may
-    have synced rows by chance, so this also clears that number in the promise file, as a torn write does."""
-    node.kill()
-    for path in faults.files_of(node.data_dir):
-        os.truncate(path, 0)
-    with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
-        promise.seek(SYNCED_BATCH_AT)
-        promise.write(bytes(8))
-
-
 def delete_and_kill(node):
     node.insist("DELETE", SECRET + "?start_seq=1&end_seq=1", expect=200)
     send(node, "later")
-    kill_and_lose_rows(node)
+    faults.kill_and_lose_rows(node)
 
 
 def flip(node, pattern, text):
@@ -87,7 +75,7 @@ def only_voter(context):
     cluster.wait_saved(node)
     send(node, "b", "MARK")
     send(node, "b")
-    kill_and_lose_rows(node)
+    faults.kill_and_lose_rows(node)
     flip(node, "log/*.log", "MARK")
     node.start()
     wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
