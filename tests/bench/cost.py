@@ -27,8 +27,9 @@ WORK = {  # name: operations, flags of lethe-bench
     "put-256": (100000, ["single", "-c", "256"]),
     "put-64-spread": (60000, ["single", "-c", "64", "--channels", "100000", "--prefix", "spread"]),
     "put-1k-256": (50000, ["single", "-c", "256", "-s", "1024"]),
-    "bulk": (6000, ["batch", *BULK]),
-    "bulk-ndjson": (6000, ["ndjson", *BULK]),
+    # Enough for several compactions. With fewer, the result depends on whether one falls into the measurement.
+    "bulk": (24000, ["batch", *BULK]),
+    "bulk-ndjson": (24000, ["ndjson", *BULK]),
     "point": (100000, ["point", *READ]),
     "point-local": (100000, ["point", *READ, "--consistency", "local"]),
     "page": (30000, ["page", *READ, "--limit", "100"]),
