@@ -27,8 +27,9 @@ static inline bool pos_is_newer(struct raft_pos a, struct raft_pos b)
 typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 
 /* Fills *ret from a data directory. ret->source is NULL if the directory has no usable replica of the slot.
- * Errors: as the reads of store.h; ERR_CORRUPT also if the replica is quarantined, or an install is unfinished. ret->last is then the last entry that the replica knows of. If that is unknown,
- * it is the highest possible one, because the replica may be the newest source. */
+ * Errors: as the reads of store.h; ERR_CORRUPT also if the replica is quarantined, or an install is unfinished.
+ * ret->last is then the last entry that the replica knows of. If that is unknown, it is the highest possible one,
+ * because the replica may be the newest source. */
 MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret,
                                  struct why *why);
 /* Calls `take` with the rows that the replica has once its log is applied up to `through`, and checks them against

@@ -145,6 +145,7 @@ static void note_damaged(struct restore *restore, struct raft_pos last)
         restore->damaged[restore->slot] = last;
 }
 
+/* Leaves out a damaged replica, with a warning. */
 static void skip_replica(struct restore *restore, const struct restore_source *source, struct raft_pos last,
                          const struct why *fault)
 {
