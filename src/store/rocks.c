@@ -813,6 +813,8 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
         err = open_db(rocks, true, why);
     }
     enum err removed = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
+    if (err == ERR_IO || err == ERR_DISK_FAILED)
+        (void)why_wrap(why, "cannot read the write-ahead log up to its gap, which needs /proc and a writable /dev/shm");
     return err == OK ? removed : err;
 }
 

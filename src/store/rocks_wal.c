@@ -15,9 +15,9 @@
  *
  * The database is consistent if both column families have marker 0 and one other marker, with the same number.
  *
- * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have such a
- * gap, since a flush first syncs the log. So it is the same in both column families. A database that is opened read-only
- * is read only up to such a gap. If it passes the checks in that state, the log is cut there. */
+ * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have
+ * such a gap, since a flush first syncs the log. So it is the same in both column families. A read-only open stops at
+ * such a gap. If the database passes the checks in that state, a start cuts the log there. */
 #include <inttypes.h>
 
 #include "store/internal.h"

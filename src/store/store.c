@@ -356,8 +356,8 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Opens the database read-only, and runs check_batches. Only if it passes, a gap in the write-ahead log is cut. So a
- * refused start changes no file, and RocksDB never writes tables from a log that has not passed. */
+/* Opens the database read-only, and runs check_batches. Only if it passes, a gap in the write-ahead log is cut. So
+ * RocksDB never writes tables from a log that has not passed, and such a log stays as it is. */
 static enum err check_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                           struct why *why)
 {
@@ -366,8 +366,11 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     read_only.read_only = true;
     bool has_promise = engine->ops->has_promise(engine);
 
-    /* The promise file is created after the database. Without it, the creation may not have ended, and open_all decides. */
+    /* The promise file is created last. Without it, the database may be unfinished, and open_all decides. */
     enum err err = engine->ops->open(engine, &read_only, false, has_promise ? why : NULL);
+    if (!has_promise && rocks_of(engine)->has_gap) /* only that file can show that no synced batch follows the gap */
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
     if (err != OK)
         return has_promise ? err : OK;
 

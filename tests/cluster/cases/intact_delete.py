@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An acknowledged delete is only in the Raft log of a crashed node, and something before it is damaged. Its message does not
-return in local reads of the stopped slot. A restore is the way out for a log that no other node has: it ends the log at
-the damage, and does not claim to know the delete."""
+"""An acknowledged delete is only in the Raft log of a crashed node, and something before it is damaged. Its message
+does not return in local reads of the stopped slot. A restore is the way out for a log that no other node has: it ends
+the log at the damage, and does not claim to know the delete."""
 import itertools
 import os
 import shutil

@@ -421,6 +421,30 @@ START_TEST(a_gap_before_a_synced_batch_is_not_cut)
 }
 END_TEST
 
+/* An incomplete copy of a data directory can lack both files. */
+START_TEST(a_gap_is_not_cut_without_the_promise_file)
+{
+    enum { IN_OLD_FILE = 7, SYNCED = 9 };
+    struct fixture f;
+    struct wal wal;
+    size_t ends[DELETES + 1];
+    open_with_messages(&f, ON_ROCKS);
+    apply_all_deletes(&f, SYNCED, ends);
+    close_and_read_wal(&f, &wal);
+
+    char *promise = store_path_in(f.dir, "promise");
+    split_file(&wal, ends[IN_OLD_FILE]);
+    assert_ok(file_remove_tree(wal.paths[0], NULL));
+    assert_ok(file_remove_tree(promise, NULL));
+    expect_refusal(&f, &wal, "the promise file is missing");
+    ck_assert_uint_eq(count_whole_deletes(&f), DELETES);
+
+    free(promise);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
 /* Both column families have a gap, but one has more batches before it, from a table. No cut can make them equal. */
 START_TEST(a_gap_that_a_table_has_passed_is_not_cut)
 {
@@ -631,11 +655,12 @@ END_TEST
 
 Suite *suite_wal(void)
 {
-    Suite *suite = UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
-                              a_torn_record_does_not_move_the_cut, a_gap_before_a_synced_batch_is_not_cut,
-                              a_missing_log_without_synced_batches_is_reported, a_start_without_space_writes_no_table,
-                              nothing_is_written_after_a_failed_write, a_lost_first_file_is_noticed,
-                              markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
+    Suite *suite =
+        UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
+                   a_torn_record_does_not_move_the_cut, a_gap_is_not_cut_without_the_promise_file,
+                   a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
+                   a_start_without_space_writes_no_table, nothing_is_written_after_a_failed_write,
+                   a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, half_of_a_delete_is_noticed, 0, ROCKS_COLUMN_FAMILIES);
