@@ -13,13 +13,21 @@
 #include "store/ttl.h"
 #include "sys/file.h"
 
-/* RocksDB removes an old write-ahead log or MANIFEST a moment after the flush has ended, so this waits for that. */
+/* Whether a purge only waits for RocksDB to delete files, which it does in the background. */
+static bool waits_for_deletion(struct fixture *f, const char *kept)
+{
+    if (strcmp(kept, "iterator") == 0) /* an old table that no reader uses */
+        return rocks_property_sum(rocks_of(f->store->engine), "rocksdb.num-live-versions") == ROCKS_COLUMN_FAMILIES;
+    return strcmp(kept, "write_ahead_log") == 0 || strcmp(kept, "manifest") == 0;
+}
+
+/* RocksDB removes old files a moment after a flush or compaction has ended, so this waits for that. */
 static const char *purge(struct fixture *f, struct store_purge *purge)
 {
     const char *kept;
     for (int i = 0; i < 3000; i++) {
         assert_ok(store_purge(f->store, purge, &kept, &f->why));
-        if (kept == NULL || (strcmp(kept, "write_ahead_log") != 0 && strcmp(kept, "manifest") != 0))
+        if (kept == NULL || !waits_for_deletion(f, kept))
             break;
         usleep(10000);
     }
