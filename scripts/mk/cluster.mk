@@ -22,13 +22,16 @@ $(BUILD)/tools/newer: $(PLAIN)/tests/lib/tools/newer.o $(call archives,store $(N
 
 # Preloaded into lethed: makes the n-th call of a function fail, or changes the clock.
 $(BUILD)/tools/preload.so: tests/lib/tools/preload.c
+# Preloaded into all programs of `make year`: changes the clocks, and gives the nodes the host names of the guides.
+$(BUILD)/tools/year.so: tests/lib/tools/hosts.c
+$(BUILD)/tools/preload.so $(BUILD)/tools/year.so: tests/lib/tools/clock.c
 	@mkdir -p $(@D)
 	$(say) CC $@
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
-	    -fPIC -shared -o $@ $< -ldl
+	    -fPIC -shared -o $@ $^ -ldl
 
 .PHONY: cluster soak cluster-checkers failpoints cluster-tools
-cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so next
+cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/year.so next
 
 failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (LETHE_MUTANT=name), in $(BUILD)-failpoints
 	$(Q)$(MAKE) --no-print-directory FAILPOINTS=1 BUILD=$(BUILD)-failpoints $(BUILD)-failpoints/bin/lethed

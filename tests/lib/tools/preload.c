@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A library for LD_PRELOAD that makes calls of a daemon fail, or moves its wall clock. The test controls it
- * through the file PRELOAD_CONTROL, which both map; changes apply at once. Without that variable it does
- * nothing.
+/* A library for LD_PRELOAD that makes calls of a daemon fail. It is linked with clock.c, which moves its clocks. The
+ * test controls it through the file PRELOAD_CONTROL, which both map; changes apply at once. Without that variable it
+ * does nothing.
  *
- * Layout, little-endian, 8 bytes each: offset of the wall clock in ns; then three numbers for each kind of
- * call (opens of files and sockets, allocations, threads): calls so far, the first call that fails (0: none),
- * and how many fail in a row.
+ * Layout, little-endian, 8 bytes each: three numbers for each kind of call (opens of files and sockets, allocations,
+ * threads): calls so far, the first call that fails (0: none), and how many fail in a row.
  * If the variable PRELOAD_NO_IPV6 is set, there are no sockets for IPv6.
  * If PRELOAD_NO_BOOT_ID is set, the daemon cannot tell which start of which machine it runs on.
  * Thread: any. */
@@ -23,14 +22,11 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/time.h>
-#include <time.h>
 #include <unistd.h>
 
 enum kind { OPENS, ALLOCATIONS, THREADS, KINDS };
 
 struct control {
-    int64_t clock_offset_ns;
     struct {
         int64_t calls, fail_from, fail_count;
     } kinds[KINDS];
@@ -190,41 +186,4 @@ int pthread_create(pthread_t *restrict ret, const pthread_attr_t *restrict attri
                    void *restrict arg)
 {
     return fails(THREADS) ? EAGAIN : REALLY(pthread_create, ret, attributes, run, arg);
-}
-
-/* ---- the wall clock ---------------------------------------------------------------------------------- */
-
-static int64_t wall_ns(void)
-{
-    struct timespec now;
-    (void)syscall(SYS_clock_gettime, CLOCK_REALTIME, &now);
-    int64_t offset = control == NULL ? 0 : __atomic_load_n(&control->clock_offset_ns, __ATOMIC_RELAXED);
-    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec + offset;
-}
-
-int clock_gettime(clockid_t clock, struct timespec *ret)
-{
-    if (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE)
-        return (int)syscall(SYS_clock_gettime, clock, ret);
-    int64_t now = wall_ns();
-    ret->tv_sec = now / 1000000000;
-    ret->tv_nsec = now % 1000000000;
-    return 0;
-}
-
-int gettimeofday(struct timeval *restrict ret, void *restrict zone)
-{
-    (void)zone;
-    int64_t now = wall_ns();
-    ret->tv_sec = now / 1000000000;
-    ret->tv_usec = now % 1000000000 / 1000;
-    return 0;
-}
-
-time_t time(time_t *ret)
-{
-    time_t now = wall_ns() / 1000000000;
-    if (ret != NULL)
-        *ret = now;
-    return now;
 }
