@@ -10,9 +10,10 @@ import json
 import sys
 
 from tests.lib import check, equal, retry
+from tests.lib.guides import YOURS, cron_commands
 from tests.system.docker.engine import docker, run_in_turn
 
-from .machines import YOU, YOURS, Machines, blocks_of
+from .machines import YOU, Machines
 from .run import read_options
 
 PATIENCE = 120
@@ -154,7 +155,7 @@ def back_up(site):
     site.as_you(
         "rm backups/* lethe.manifest; touch -d '6 days ago' backups/1.full; touch -d '8 days ago' backups/0.full"
     )
-    for line in blocks_of("back-up.md", "crontab")[0].splitlines():
+    for _, command in cron_commands("back-up.md"):
         docker(
             "exec",
             "-u",
@@ -163,7 +164,7 @@ def back_up(site):
             "sh",
             "-c",
             'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-            line.split(None, 5)[5].replace("\\%", "%"),
+            command,
             seconds=PATIENCE,
         )
     site.as_you(

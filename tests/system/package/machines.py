@@ -5,19 +5,16 @@ import concurrent.futures
 import contextlib
 import os
 import re
-import select
 import shutil
-import subprocess
 import tempfile
-import time
 
-from tests.lib import BUILD, ROOT, Failure, check, retry
+from tests.lib import BUILD, ROOT, Failure, retry
+from tests.lib.guides import YOURS, blocks_of, in_terminal, places_of, stop_at_failure
 from tests.system.docker.engine import command, docker
 
 from .run import RIGHTS, SYSTEMD_IMAGE, find_package, need_systemd
 
 IMAGE = "lethe-guides:latest"
-YOURS = "workstation"
 YOU = "alice"
 # Has what the guides assume, and nothing more. The dependencies of the package are downloaded, but not installed.
 DOCKERFILE = f"""FROM {SYSTEMD_IMAGE}
@@ -30,32 +27,7 @@ RUN apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --
 COPY *.deb /srv/
 RUN apt-get -q update && apt-get -q -y install --download-only /srv/*.deb
 """
-QUESTION = re.compile(r"\[y/n\] $", re.I)
 SECONDS = 600
-
-
-def blocks_of(page, language):
-    with open(os.path.join(ROOT, "docs", "guides", page), encoding="utf-8") as file:
-        return re.findall(rf"^```{language}\n(.*?)^```", file.read(), re.M | re.S)
-
-
-def in_terminal(words):
-    """Runs a program at a terminal, and answers its questions with yes. Returns (exit code, output)."""
-    master, slave = os.openpty()
-    output, deadline = "", time.monotonic() + SECONDS
-    with (
-        subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave) as process,
-        open(master, "r+b", 0) as terminal,
-    ):
-        os.close(slave)
-        with contextlib.suppress(OSError):  # EIO at the end of the program
-            while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
-                output += terminal.read(65536).decode(errors="replace")
-                if QUESTION.search(output[-20:]):
-                    terminal.write(b"y\n")
-            process.kill()
-            output += f"\nno end after {SECONDS} s"
-    return process.returncode, output.replace("\r\n", "\n")
 
 
 class Machines:
@@ -141,20 +113,12 @@ class Machines:
             host, "cd /var/lib/lethe; find . -mindepth 1 -delete; mkdir -m 700 lost+found; chown 0:0 .; chmod 755 ."
         )
 
-    def places_of(self, block, user):
-        """Returns the hosts and the user that the first line of a block names. `user` chooses from "root or lethe"."""
-        place = re.match(r"# on (.+?)(?:, as (root|root or lethe))?\n", block)
-        check(place, f"this block does not say where it runs:\n{block}")
-        named = {"your machine": [YOURS], "each node": self.nodes}
-        hosts = [host for name in re.split(" and (?:on )?", place[1]) for host in named.get(name, [name])]
-        return hosts, {None: YOU, "root": "root", "root or lethe": user}[place[2]]
-
     def type_in(self, host, user, block):
         """Runs a block unchanged. The shell of a user keeps its folder and its environment until the guide ends."""
         state = f"/run/lock/shell-{user}"
         script = (
             f"if [ -e {state} ]; then . {state}; else cd {'~' if user == YOU else '/srv'}; fi\n"
-            f"set -e\n{self.stop_at_failure(block)}"
+            f"set -e\n{stop_at_failure(block)}"
             f'{{ export -p; echo "cd $PWD"; }} >{state}'
         )
         code, output = in_terminal(
@@ -163,11 +127,6 @@ class Machines:
         if code != 0 or re.search(r"^(lethe\w+: )?warning|unencrypted", output, re.I | re.M):
             raise Failure(f"{user}@{host}: exit code {code}, or a warning:\n{block}output:\n{output[-3000:]}")
         return output
-
-    @staticmethod
-    def stop_at_failure(block):
-        """`set -e` ignores a failure before &&, so a line with && is followed by a check."""
-        return re.sub(r"(?m)^.* && .*\n", lambda line: line[0] + "[ $? = 0 ]\n", block)
 
     @contextlib.contextmanager
     def guide(self, page, user="root"):
@@ -179,7 +138,8 @@ class Machines:
 
         def step():
             block = blocks.pop(0)
-            hosts, who = self.places_of(block, user)
+            hosts, wanted = places_of(block, self.nodes)
+            who = {None: YOU, "root": "root", "root or lethe": user}[wanted]
             with concurrent.futures.ThreadPoolExecutor(len(hosts) if block.count("apt-get") else 1) as pool:
                 return "".join(pool.map(lambda host: self.type_in(host, who, block), hosts))
 

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Reads the guides for operators, and types their commands. The first line of each block says where it runs."""
+import os
+import re
+import select
+import signal
+import subprocess
+import time
+
+from .checks import check
+from .programs import ROOT
+
+YOURS = "workstation"  # what the guides call "your machine"
+QUESTION = re.compile(r"\[y/n\] $", re.I)
+SECONDS = 600
+
+
+def blocks_of(page, language):
+    with open(os.path.join(ROOT, "docs", "guides", page), encoding="utf-8") as file:
+        return re.findall(rf"^```{language}\n(.*?)^```", file.read(), re.M | re.S)
+
+
+def cron_commands(page):
+    """Returns (the five fields of the time, the command) for each line of the page's crontab."""
+    rows = [line.split(None, 5) for line in blocks_of(page, "crontab")[0].splitlines()]
+    return [(row[:5], row[5].replace("\\%", "%")) for row in rows]
+
+
+def places_of(block, nodes):
+    """Returns the hosts and the user that the first line of a block names. The user is None if it names none."""
+    place = re.match(r"# on (.+?)(?:, as (root|root or lethe))?\n", block)
+    check(place, f"this block does not say where it runs:\n{block}")
+    named = {"your machine": [YOURS], "each node": nodes}
+    return [host for name in re.split(" and (?:on )?", place[1]) for host in named.get(name, [name])], place[2]
+
+
+def stop_at_failure(block):
+    """`set -e` ignores a failure before &&, so a line with && is followed by a check."""
+    return re.sub(r"(?m)^.* && .*\n", lambda line: line[0] + "[ $? = 0 ]\n", block)
+
+
+def in_terminal(words, meanwhile=lambda: None):
+    """Runs a program at a terminal, and answers its questions with yes. Returns (exit code, output).
+
+    meanwhile: is called again and again. If it raises an exception, the program is killed with its children."""
+    master, slave = os.openpty()
+    with open(master, "r+b", 0) as terminal:
+        process = subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave, process_group=0)
+        os.close(slave)
+        try:
+            output = converse(terminal, meanwhile)
+            return process.wait(SECONDS), output.replace("\r\n", "\n")
+        finally:
+            if process.returncode is None:
+                os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+
+
+def converse(terminal, meanwhile):
+    """Returns the output when the program has closed the terminal."""
+    output, deadline = "", time.monotonic() + SECONDS
+    while True:
+        check(time.monotonic() < deadline, f"no end after {SECONDS} s:\n{output[-3000:]}")
+        meanwhile()
+        if not select.select([terminal], [], [], 0.05)[0]:
+            continue
+
+        try:
+            output += terminal.read(65536).decode(errors="replace")
+        except OSError:  # EIO
+            return output
+        if QUESTION.search(output[-20:]):
+            terminal.write(b"y\n")
