@@ -15,6 +15,10 @@ clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)
 requirements-check: $(BUILD)/bin/lethed $(BUILD)/tools/preload.so ## test what docs/requirements.md requires (T=name)
 	$(Q)$(RUN_SUITE).system.requirements.run $(T)
 
+.PHONY: year
+year: all cluster-tools ## live a year of a cluster with everything on, in about 25 minutes (SEED= DAYS=)
+	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
+
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)
 	$(Q)$(RUN_SUITE).system.clients.files $(T)

@@ -3,14 +3,10 @@
 """Tests of the checkers: a correct history passes, and a history that breaks one rule is reported for that
 rule."""
 import copy
-import os
 import sys
-import tempfile
-import time
-import types
 import unittest
 
-from tests.lib import Failure, Runner, checkers, counters, dump, ledger, model, tail, watch
+from tests.lib import Runner, checkers, counters, dump, model, tail
 from tests.lib.proxy import Pipe
 
 SLOT = 1
@@ -789,111 +785,6 @@ class Ranges(unittest.TestCase):
                 self.assertEqual(plain, {n for n in range(80) if n in ranges})
                 for (_, a), (b, _) in zip(ranges.pairs(), ranges.pairs()[1:]):
                     self.assertGreater(b, a + 1)
-
-
-class Ledgers(unittest.TestCase):
-    """The model of the long run. Message 2 is deleted, 3 is edited, and 4 is due."""
-
-    def setUp(self):
-        self.ledger = ledger.Ledger(ROOM)
-        self.ledger.store([(seq, ledger.Entry(f"w-{seq}", "w", message_id=str(seq))) for seq in range(1, 6)])
-        self.ledger.delete([2], 1)
-        self.ledger.entries[3].version = 2
-        self.ledger.entries[4].due = time.time()
-
-    @staticmethod
-    def shown(seq, version=None, **changed):
-        version = version or (2 if seq == 3 else 1)
-        return {
-            "message_seq": seq,
-            "message_id": str(seq),
-            "client_msg_no": f"w-{seq}",
-            "from_uid": "w",
-            "payload": ledger.text_of(f"w-{seq}", version),
-            "version": version if version > 1 else None,
-            **changed,
-        }
-
-    def page(self, messages=(1, 3, 4, 5), deleted=(2,), limit=9, **changed):
-        page = {
-            "messages": [self.shown(one) if isinstance(one, int) else one for one in messages],
-            "last_seq": 5,
-            "deleted": [{"start_seq": seq, "end_seq": seq} for seq in deleted],
-            "more": False,
-            "read": {"applied_index": 1},
-            **changed,
-        }
-        self.ledger.check_page(page, 1, 9, limit, False, "a page")
-
-    def fails(self, words, call, *arguments, **options):
-        with self.assertRaisesRegex(Failure, words):
-            call(*arguments, **options)
-
-    def test_right_pages(self):
-        self.page()
-        self.page((1, 3), limit=2, more=True)
-        self.page((1, 3, 5), (2, 4))
-
-    def test_wrong_messages(self):
-        self.fails("message 2, which is deleted", self.page, (1, 2, 3, 4, 5), ())
-        self.fails(r"lacks the messages \[5\]", self.page, (1, 3, 4), (2, 5))
-        self.fails("twice", self.page, (1, 1, 3, 4, 5))
-        self.fails("another message 3", self.page, (1, self.shown(3, 1), 4, 5))
-        for field in "payload", "message_id", "from_uid", "expires_at":
-            self.fails("another message 1", self.page, (self.shown(1, **{field: "9"}), 3, 4, 5))
-
-    def test_wrong_pages(self):
-        self.fails("last_seq", self.page, last_seq=4)
-        self.fails("has the seqs", self.page, (3, 1, 4, 5))
-        self.fails("has more", self.page, (1,), more=True)
-        self.fails("as deleted", self.page, deleted=())
-        self.fails("as deleted", self.page, deleted=(1,))
-
-    def test_expiry(self):
-        self.ledger.entries[4].due = time.time() + 3600
-        self.fails("lacks", self.page, (1, 3, 5), (2, 4))
-        self.ledger.entries[4].due = time.time() - ledger.LIMIT_S
-        self.fails("after it was due", self.page)
-        self.page((1, 3, 5), (2, 4))
-        self.fails("message 4, which is deleted", self.page)
-
-    def test_wrong_writes_and_counts(self):
-        for seqs in [5], [7], [6, 6], [7, 6]:
-            self.fails("got the seqs", self.ledger.store, [(seq, None) for seq in seqs])
-        for count in 2, 5:
-            self.fails("but there are", self.ledger.check_count, count, "a count")
-        self.fails("has counted 0", self.ledger.delete, [1], 0)
-        self.fails("has counted 2", self.ledger.delete, [3], 2)
-
-    def test_files(self):
-        live = {ledger.mark_of("w-1", 2)}
-        with tempfile.TemporaryDirectory() as folder:
-
-            def search(text):
-                with open(os.path.join(folder, "log"), "w", encoding="ascii") as file:
-                    file.write(text)
-                return [ledger.marks_in(folder)]
-
-            kept = ledger.text_of("w-1", 2)
-            ledger.check_marks(search(kept), live, 1)
-            self.fails("fewer than 2 nodes", ledger.check_marks, search(kept), live, 2)
-            for dead in ledger.text_of("w-1"), ledger.text_of("w-10", 2), "name~w-3~":
-                self.fails("that are gone", ledger.check_marks, search(kept + dead), live)
-
-
-class Growth(unittest.TestCase):
-    @staticmethod
-    def drifted(figure, value_at):
-        watched = watch.Watch([types.SimpleNamespace(id=1)], 3600)
-        for at in range(watch.WINDOWS):
-            watched.boots[1][at] = {1}
-            watched.samples[1][at] = [{**dict.fromkeys(watch.FIGURES, 1), figure: value_at(at)}]
-        return watched.drifted()
-
-    def test_only_lasting_growth_is_reported(self):
-        for figure, (_, _, _, least) in watch.FIGURES.items():
-            self.assertEqual([], self.drifted(figure, lambda at, step=least: step * min(at, 8)))
-            self.assertIn(figure, self.drifted(figure, lambda at, step=least: step * at * at)[0])
 
 
 class Proxies(unittest.TestCase):

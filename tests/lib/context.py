@@ -38,7 +38,6 @@ class Context:
         self.loads_made = 0
         self.collected = []  # records of the delete log that were read before they were removed
         self.notes = []
-        self.keeps_data = False  # whether the data directories of a failed test are kept as well
 
     # ---- nodes -----------------------------------------------------------------------------------
     def cluster(self, count=3, **options):
@@ -230,11 +229,6 @@ class Context:
                     if name in ("history.jsonl", "log", "lethe.yaml") and "/data" not in folder:
                         inside = os.path.relpath(os.path.join(folder, name), self.directory)
                         shutil.copy(os.path.join(folder, name), os.path.join(keep_in, inside.replace("/", "-")))
-            if self.keeps_data:
-                for node in (
-                    node for cluster in self.clusters for node in cluster.nodes if os.path.isdir(node.data_dir)
-                ):
-                    shutil.copytree(node.data_dir, os.path.join(keep_in, f"data{node.id}"), dirs_exist_ok=True)
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def tails(self, lines):

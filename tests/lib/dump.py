@@ -39,10 +39,10 @@ def parse(node, lines):
     return Dump(node, slots, rows)
 
 
-def dump(node):
+def dump(node, program=LETHED):
     """Dumps a stopped daemon.Node. Wrong digests are reported by the checkers, not here."""
     done = subprocess.run(
-        [LETHED, "dump", "--data-dir", node.data_dir, "--rows"],
+        [program, "dump", "--data-dir", node.data_dir, "--rows"],
         timeout=120,
         capture_output=True,
         text=True,

@@ -14,7 +14,6 @@ class Copy:
     def __init__(self, query="", start="start"):
         self.query, self.start, self.messages, self.state = query, start, {}, {}
         self.deleted, self.kinds = {}, set()  # ranges by channel; the kinds of events that came
-        self.refusals = lambda: (503,)
 
     def drop(self, is_gone):
         self.messages = {key: one for key, one in self.messages.items() if not is_gone(one)}
@@ -60,7 +59,7 @@ class Copy:
         try:
             connection.request("GET", self.target())
             reply = connection.getresponse()
-            expect(reply.status in (200, *self.refusals()), f"a feed at node {node.id}: {reply.status}")
+            expect(reply.status in (200, 503), f"a feed at node {node.id}: {reply.status}")
             while reply.status == 200 and time.monotonic() < end and (line := reply.readline()).endswith(b"\n"):
                 event = json.loads(line)
                 self.take(event["event"], event["data"])

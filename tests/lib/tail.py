@@ -21,7 +21,6 @@ class Tail(threading.Thread):
         self.events = []  # ("message", [seq, sender, number, is_sound]) | ("delete", {...})
         self.last_id, self.streams, self.asked, self.problem = None, 0, set(), None
         self.node, self.first = None, first  # the node that is asked first
-        self.refusals = lambda: (503,)
 
     def run(self):
         try:
@@ -45,7 +44,7 @@ class Tail(threading.Thread):
             response = connection.getresponse()
             if response.status != 200:
                 self.stopping.wait(0.05)
-                if response.status not in self.refusals():
+                if response.status != 503:
                     raise AssertionError(f"a tail returned status {response.status}: {response.read()[:300]}")
                 return
             self.streams += 1

@@ -8,7 +8,7 @@ import threading
 import time
 
 from tests.lib.context import expect, wait_until
-from tests.lib.watch import measure
+from tests.lib.processes import measure
 
 TITLE = "slow and broken clients do not disturb other clients"
 CI_SECONDS = 0

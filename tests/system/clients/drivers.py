@@ -88,11 +88,13 @@ class Driver:
 
 
 class ProcessDriver(Driver):
-    def __init__(self, stack, name):
+    """words: another program that speaks the protocol of driver.py."""
+
+    def __init__(self, stack, name, words=None):
         super().__init__(name, is_python=name != "node")
-        words = [CLIENT_PYTHON, os.path.join(HERE, "driver.py"), name]
-        if name == "node":
-            words = ["node", "--input-type=module", "-e", NODE_PROGRAM]
+        if not words and self.is_python:
+            words = [CLIENT_PYTHON, os.path.join(HERE, "driver.py"), name]
+        words = words or ["node", "--input-type=module", "-e", NODE_PROGRAM]
         self.process = stack.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         stack.callback(self.process.kill)
 

@@ -1,0 +1,245 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The large events in the life of the cluster. The operator follows the guides. Each takes one day or more."""
+import os
+import ssl
+
+from tests.lib import PATIENCE, check, equal, wait_until
+from tests.lib.guides import blocks_of
+
+MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
+SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
+IN_ORDERS = "# on your machine\ncd ~/orders\n"  # for a reader who begins in the middle of a guide
+GUIDE_TOKENS = "read@2/room-,write@2/room-"
+
+
+def token_guide(tenant):
+    """tokens.md, with the names and the roles of this team."""
+    number = tenant.token_number
+    names = {"app-1": f"{tenant.name}-{number}", "app-2": f"{tenant.name}-{number + 1}"}
+    return names | {GUIDE_TOKENS: tenant.roles()}
+
+
+def wait_for_token(site, token, status):
+    """The nodes notice a changed file within a few seconds."""
+
+    def status_at(node):
+        return node.ask("GET", "/v1/retention", headers={"Authorization": "Bearer " + token}).status
+
+    for node in site.nodes:
+        wait_until(lambda: status_at(node) == status, PATIENCE, f"{node.name} replies {status} to a token", 0.2)
+
+
+def install(life):
+    """The first day: one node with TLS, a token for each team, and the first backup."""
+    site = life.site
+    site.nodes = site.machines[:1]
+    site.follow("install.md", {three: three.split(",")[0] for three in (MEMBERS, SERVERS)})
+    site.read_credentials()
+    life.save_keys()
+
+    for tenant in life.tenants:
+        with site.guide("tokens.md", token_guide(tenant)) as step:
+            step(0)
+    for tenant in life.tenants:
+        wait_for_token(site, tenant.token(), 200)
+    site.follow("back-up.md")
+
+
+def grow_from_one(life):
+    """db1 lists two more nodes, and adds them when it has restarted."""
+    site = life.site
+    life.skip("the growth from one node to three follows a guide", "there is none")
+    with life.day("growth from one node", changes_keys=True):
+        site.as_you(
+            f"sed -i 's/members: .*/members: [{MEMBERS}]/' lethe.yaml\n"
+            "for node in db1 db2 db3; do scp lethe.yaml root@$node.example.org:/etc/lethe; done"
+        )
+        package, _, start, _ = blocks_of("install.md", "sh")
+        for machine in site.machines[1:3]:
+            site.type_in(machine.name, package + start)
+        site.type_in("db1", "systemctl restart lethed\n")
+
+        site.nodes = site.machines[:3]
+        life.wait_healthy()
+        site.as_you(f"sed -i 's|SERVER=.*|SERVER={SERVERS}|' lethe.env\nlethectl certificate keys >>keys.txt")
+        site.read_credentials()
+
+    for tenant in life.tenants:
+        tenant.connect()
+
+
+def rotate_secrets(life):
+    """One team gets a new token, and all nodes get new certificates."""
+    site, tenant = life.site, life.random.choice([tenant for tenant in life.tenants if tenant.is_limited])
+    with site.guide("tokens.md", token_guide(tenant) | {"# on your machine\n": IN_ORDERS}) as step:
+        old_token = tenant.token()
+        with life.day("a new token"):
+            step(1)
+            wait_for_token(site, tenant.token(tenant.token_number + 1), 200)
+
+        # The application is deployed with the new token, in the middle of an erasure.
+        tenant.settle()
+        tenant.do_erase_user()
+        tenant.token_number += 1
+        tenant.connect()
+        take_over_from_old_token(life, tenant)
+
+        with life.day("new certificates"):
+            step(2)
+            wait_for_token(site, old_token, 401)
+            old_certificate = site.text_of("certs", "node-db1.crt")
+            step(3)
+            check(site.text_of("certs", "node-db1.crt") != old_certificate, "db1 has got no new certificate")
+            wait_until(lambda: is_renewed(site), PATIENCE, "all nodes present their new certificates", 0.2)
+
+
+def is_renewed(site):
+    presented = (ssl.get_server_certificate(("127.0.0.1", node.port)) for node in site.nodes)
+    return all(text in site.text_of("certs", f"node-{node.name}.crt") for node, text in zip(site.nodes, presented))
+
+
+def take_over_from_old_token(life, tenant):
+    """Where the new token is locked out, the application goes back to the old one for the rest of its work."""
+    is_locked_out = True
+    with life.known_fault("a rotated token keeps its consumer and its jobs"):
+        tenant.update_index()
+        tenant.fetch_certificates()
+        is_locked_out = False
+
+    if is_locked_out:
+        tenant.token_number -= 1
+        tenant.connect()
+        tenant.settle()
+        if tenant.hold:
+            tenant.lift_hold()
+            tenant.settle()
+        tenant.app("remove_consumer", tenant.consumer)
+        tenant.token_number += 1
+        tenant.connect()
+
+
+def lose_a_volume(life):
+    node = life.random.choice(life.site.nodes[1:])
+    with life.day("a lost volume", changes_keys=True):
+        node.crash()
+        node.empty_volume()
+        life.site.follow("lose-a-volume.md", {"# on db2": f"# on {node.name}"})
+
+
+def upgrade(life):
+    site = life.site
+    level = site.nodes[0].insist("GET", "/v1/cluster", expect=200).json["feature_level"]
+    site.put_package("new")
+    with site.guide("upgrade.md") as step:
+        with life.day("a rolling upgrade"):
+            step(0)
+            step(1)
+        with life.day("the end of the upgrade"):
+            step(2)
+
+    def is_finalized():
+        return site.nodes[0].insist("GET", "/v1/cluster", expect=200).json["feature_level"] > level
+
+    wait_until(is_finalized, PATIENCE, "the feature level has risen")
+    os.unlink(site.path("before-upgrade.backup"))
+
+
+def restore(life):
+    """The applications rest, as the guide says, but their tails stay open, and their last erasures are unfinished."""
+    with life.day("the evening before a restore"):
+        pass
+    for tenant in life.tenants:
+        tenant.do_erase_user()
+
+    life.record("restore")
+    life.cron.run_frequent()
+    life.site.follow("restore.md")
+    life.save_keys()
+
+
+def grow_to_five_and_back(life):
+    """Five nodes survive the loss of two. Then the cluster returns to three, by the table of the guide."""
+    site = life.site
+    three_nodes = site.text_of("lethe.yaml")
+    with life.day("growth to five nodes", changes_keys=True):
+        site.follow("grow.md")
+        site.nodes = site.machines[:]
+    life.auditor.audit()
+
+    lost = life.random.sample(site.nodes[1:], 2)
+    with life.day("two of five nodes crash"):
+        for node in lost:
+            node.crash()
+    with life.day("they return"):
+        for node in lost:
+            node.turn_on()
+        life.wait_healthy()
+    life.auditor.audit()
+
+    with life.day("back to three nodes", changes_keys=True):
+        site.as_you("lethectl replicas set 3\nlethectl node drain db2\nlethectl node undrain db2")
+        for node in site.machines[3:]:
+            site.as_you(f"lethectl node remove {node.name}")
+            site.nodes.remove(node)
+            node.crash()
+            node.empty_volume()
+        with open(site.path("lethe.yaml"), "w", encoding="utf-8") as file:
+            file.write(three_nodes)
+        site.as_you(
+            "for node in db1 db2 db3; do scp lethe.yaml root@$node.example.org:/etc/lethe; done\n"
+            "lethectl certificate keys >keys.txt"
+        )
+
+
+def absence(life):
+    """A node is down for days. In a whole year, that is longer than the delete log keeps its records."""
+    node = life.random.choice(life.site.nodes[1:])
+    with life.day("a node goes away"):
+        node.crash()
+    for _ in range(life.absence_days):
+        life.ordinary_day()
+
+    # Erasures wait for the node, so they are truly late.
+    life.auditor.check_alerts(wanted=["LetheNodeDown"], allowed=["LetheWorkOverdue"])
+    with life.day("the node returns"):
+        node.turn_on()
+        life.wait_healthy()
+
+
+def wrong_delete(life):
+    """A room is cleared by mistake, and that is noticed some minutes later. The undo is tried on a spare machine."""
+    tenant, auditor = life.random.choice(life.tenants), life.auditor
+    room = tenant.archive  # nothing expires there
+    file = room.messages[tenant.do_file(room)].file
+    leaver = tenant.any_user()
+    tenant.fill(room, 2, leaver)
+    life.cron.run_all()
+    life.ordinary_day(tenants=[other for other in life.tenants if other is not tenant])
+
+    # Today's full backup is written. Then come new messages, the mistake, an erasure, and the next runs of cron.
+    old = {message.mark for message in room.messages.values() if message.sender != leaver}
+    erased = {room.messages[seq].mark for seq in room.written_by(leaver)}
+    new = room.messages[tenant.send(room, tenant.new_message(tenant.name))].mark
+    deleted_on_purpose = room.remove([seq := next(seq for seq in room.certain() if room.messages[seq].mark in old)])
+    tenant.app("delete", room.channel, seq)
+    life.cron.run_frequent()
+
+    mistake = tenant.app("clear", room.channel)["delete_id"]
+    room.remove(room.messages)
+    tenant.fill(room, 1, tenant.name)  # "Where is everything?"
+    tenant.erase_user(leaver)
+    tenant.add_user()
+    tenant.sweep()
+    tenant.settle()
+    life.cron.run_frequent()
+
+    sources = auditor.full_backups()[-1], life.site.path("backups", "newest.diff")
+    found = set(auditor.restored_marks(*sources, flags=("--undo", mistake)))
+    check(not found & set(deleted_on_purpose), "the undo brings back a message that was deleted on purpose")
+    equal(old - set(deleted_on_purpose) - found, set(), "what the undo has not brought back")
+    with life.known_fault("an undo brings back the messages of the day"):
+        check(new in found, "the schedule has replaced the only differential backup that had them")
+    with life.known_fault("an undo brings back nothing of a person who was erased later"):
+        check(not erased & found, f"{len(erased & found)} of her messages are back")
+    with life.known_fault("a sweep keeps the files that an undo needs"):
+        check(tenant.app("download", file), "the file of a message that has returned is gone")

@@ -1,0 +1,58 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The figures of each audit, and whether they stay flat. The load is steady, so none may grow with the age."""
+import collections
+import statistics
+
+from tests.lib import check
+
+# kind: (factor, least increase). A figure has grown if it exceeds both. A figure's name begins with its kind.
+LIMITS = {
+    "rows": (1.6, 40),
+    "KiB of backups": (1.6, 100),
+    "KiB of tables": (1.6, 500),
+    "MiB on disk": (1.5, 32),
+    "log lines": (2, 20),
+    "MiB of memory": (1.15, 6),
+    "open files": (1.3, 12),
+    "threads": (1.3, 64),  # a node starts as many read threads as it needs, up to 64
+    "CPU us": (2, 300),
+}
+OF_A_PROCESS = ("MiB of memory", "open files", "threads")
+WARM_DAYS = 60  # the rules and the delete log have then been at their full size for a while
+
+
+class Trends:
+    def __init__(self):
+        self.figures = collections.defaultdict(dict)  # name: {day: value}
+
+    def add(self, day, name, value):
+        self.figures[name][day] = value
+
+    def grown(self, started_on):
+        """Returns {name: a sentence} for each figure whose last third is clearly above its first.
+
+        started_on: the day of the last start of the node whose process is measured."""
+        found = {}
+        for name, by_day in self.figures.items():
+            kind = next(kind for kind in LIMITS if name.startswith(kind))
+            first_day = max(WARM_DAYS, started_on + 14) if kind in OF_A_PROCESS else WARM_DAYS
+            values = [value for day, value in sorted(by_day.items()) if day >= first_day]
+            third = len(values) // 3
+            check(third >= 3, f"too few audits have measured {name}")
+
+            early, late = statistics.median(values[:third]), statistics.median(values[-third:])
+            factor, least = LIMITS[kind]
+            if late > early * factor and late - early > least:
+                found[name] = f"{name} grew from {early:.0f} to {late:.0f}"
+        return found
+
+    def report(self):
+        """A table with the median of each figure in each month."""
+        lines = []
+        for name, by_day in sorted(self.figures.items()):
+            months = collections.defaultdict(list)
+            for day, value in by_day.items():
+                months[int(day / 30.5)].append(value)
+            cells = [f"{statistics.median(months[at]):7.0f}" if at in months else "      -" for at in range(max(months) + 1)]
+            lines.append(f"     {name:28}" + "".join(cells))
+        return "\n".join(lines)
