@@ -24,7 +24,7 @@ enum {
     SPARE_FILES = 4,
     SEAL_BYTES = 80,
     READ_BYTES = 1024,
-    SINGLE_READS_MAX = 8, /* to move more entries than this, their segment is read as a whole */
+    CHUNK_BYTES = 16384, /* a move reads a segment in units of this size; see read_chunks */
     PLACES_MIN = 16
 };
 
@@ -528,15 +528,21 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
     return low > slot->base ? low : 0;
 }
 
+/* CHUNK_BYTES of a segment. A run is a sequence of adjacent chunks in each of which an entry of a move begins. */
+struct chunk {
+    uint32_t entries;  /* entries of the move that begin in this chunk */
+    struct bytes data; /* from the start of this chunk to the end of its run; empty if the run was not read */
+};
+
 /* The state of a move, which copies entries from the oldest segment to the newest so that the oldest can be deleted.
  * The copies are written in small batches, so that little space stays unused at the end of a segment. */
 struct move {
     struct raftlog_batch batch;
     struct buf entry;
-    struct buf file;     /* content of the oldest segment; empty if it was not read whole */
-    uint32_t generation; /* generation of the segment that `file` is for */
-    uint64_t bytes;      /* bytes written so far */
-    bool is_full;        /* the disk has no space for more copies */
+    struct chunk *chunks; /* owned; all chunks of the oldest segment */
+    struct buf runs;      /* the data of the chunks */
+    uint64_t bytes;       /* bytes written so far */
+    bool is_full;         /* the disk has no space for more copies */
 };
 
 /* Parses the record at the start of bytes. Returns ERR_CORRUPT unless it is the valid entry `index` of slot
@@ -556,26 +562,60 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
     return ret->index == index ? OK : ERR_CORRUPT;
 }
 
-/* Reads an entry of the oldest segment for a move. A move blocks all writes, so a segment with many entries is read
- * once as a whole. If that read fails, the entries are read one by one, since the fault may be in an unused part. */
+/* Counts in `chunks` the entries that the slot has in the oldest segment. Returns how many chunks had none before. */
+static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct chunk *chunks)
+{
+    size_t added = 0;
+    for (uint64_t i = slot->base + 1, last = last_in_oldest(log, slot); i <= last; i++)
+        if (is_in_oldest(log, slot, i))
+            added += chunks[(*place_at(slot, i) & UINT32_MAX) / CHUNK_BYTES].entries++ == 0;
+    return added;
+}
+
+/* Reads the parts of the oldest segment that have entries of the slots from `first` to before `end`.
+ *
+ * A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a read of the
+ * whole file if it has only a few. So this function reads each run of chunks at once, and skips the rest of the file. */
+static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struct move *move)
+{
+    const struct segment *oldest = &log->segments[0];
+    size_t count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used = 0;
+    free(move->chunks);
+    struct chunk *chunks = move->chunks = alloc_array(count, sizeof(*chunks));
+    for (uint32_t i = first; i < end; i++)
+        used += count_in_chunks(log, &log->slots[i], chunks);
+    if (used == 0)
+        return;
+
+    buf_clear(&move->runs);
+    uint8_t *data = buf_extend(&move->runs, used * CHUNK_BYTES);
+    for (size_t from = 0, to; from < count; from = to + 1) {
+        uint64_t entries = 0;
+        for (to = from; to < count && chunks[to].entries > 0; to++)
+            entries += chunks[to].entries;
+
+        /* A lone entry is read by itself later. So are the entries of a run that cannot be read, because the fault may
+         * be in a part that none of them uses. */
+        size_t offset = from * CHUNK_BYTES, len = (size_t)MIN(to * CHUNK_BYTES, oldest->bytes) - offset;
+        if (entries <= 1 || log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
+            continue;
+
+        for (size_t at = 0; at < len; at += CHUNK_BYTES)
+            chunks[from + at / CHUNK_BYTES].data = bytes_of(data + at, len - at);
+        data += len;
+    }
+}
+
+/* Reads an entry for a move: from its chunk if that has all of it, and otherwise from the file. */
 static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t index, struct move *move,
                                struct raftlog_entry *ret)
 {
-    const struct segment *oldest = &log->segments[0];
-    if (move->generation != oldest->generation) {
-        size_t len = (size_t)oldest->bytes;
-        move->generation = oldest->generation;
-        buf_clear(&move->file);
-        if (oldest->entries > SINGLE_READS_MAX && oldest != last_segment(log) &&
-            log->files->ops->read(oldest->file, buf_extend(&move->file, len), len, 0, NULL) != OK)
-            buf_clear(&move->file);
-    }
     uint64_t place = *place_at(&log->slots[number], index);
-    size_t offset = place & UINT32_MAX;
-    if (offset >= move->file.len)
+    struct bytes data = move->chunks[(place & UINT32_MAX) / CHUNK_BYTES].data;
+    size_t at = (place & UINT32_MAX) % CHUNK_BYTES;
+    if (data.len < at + RECORD_HEAD_BYTES || data.len - at < record_size(data.data + at))
         return raftlog_read(log, number, index, &move->entry, ret);
-    return parse_entry(bytes_of(move->file.data + offset, move->file.len - offset), place, oldest->secret, number,
-                       index, ret);
+    return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, number, index, ret);
 }
 
 /* Prepares a segment for `bytes` of moved entries, or sets move->is_full. Moved entries must not use the disk space
@@ -630,6 +670,7 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
 static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, struct move *move, struct why *why)
 {
     enum err err = OK;
+    read_chunks(log, first, end, move);
     for (uint32_t i = first; err == OK && i < end; i++)
         err = move_slot(log, i, move, why);
     if (err == OK)
@@ -643,7 +684,8 @@ static void move_done(struct move *move)
 {
     raftlog_batch_done(&move->batch);
     buf_done(&move->entry);
-    buf_done(&move->file);
+    buf_done(&move->runs);
+    free(move->chunks);
 }
 
 enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
@@ -661,7 +703,7 @@ enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
 
 /* Continues a renewal (raftlog_renew), which replaces all files so that none contains removed entries: empties and
  * deletes old segments, and pauses after RENEWED_FILES_MAX of them. The limit counts files because each file costs a
- * full read and a sync, however few entries it has. */
+ * sync and a removal, however few entries it has. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};

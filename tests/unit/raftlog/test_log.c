@@ -620,11 +620,12 @@ END_TEST
 
 static const struct log_files_ops *real_ops;
 static uint32_t reads;
-static size_t readable_bytes;
+static size_t read_bytes, readable_bytes;
 
 static enum err counted_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     reads++;
+    read_bytes += len;
     return len > readable_bytes ? ERR_DISK_FAILED : real_ops->read(file, ret_data, len, offset, why);
 }
 
@@ -651,6 +652,46 @@ START_TEST(a_renewal_reads_each_file_once)
         reopen(&f);
         for (uint32_t i = 0; i < 200 * SLOTS; i++)
             ck_assert_int_eq(get(&f, i % SLOTS, 1 + i / SLOTS, &(uint64_t){0}, &(size_t){0}), OK);
+        end(&f);
+    }
+}
+END_TEST
+
+/* A file of 4 MiB has removed entries of slot 1, and zeros in its second half. Between the removed entries are groups of
+ * entries of slot 0: lone ones in the first round, and in the second one groups that reach across the end of a chunk. */
+START_TEST(a_renewal_reads_about_what_it_moves)
+{
+    enum { GROUPS = 10, GAP_BYTES = 200000, ENTRY_BYTES = 1500, GROUP_READ_BYTES = 48 << 10 };
+    for (uint64_t group_size = 1; group_size <= 13; group_size += 12) {
+        struct fixture f;
+        begin(&f);
+        f.log->files->most_bytes = 4 << 20;
+        while (f.log->segments[0].bytes < f.log->files->most_bytes) /* each new file is twice as large */
+            ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+
+        uint64_t kept = 0;
+        for (uint64_t group = 1; group <= GROUPS; group++) {
+            while (kept < group * group_size)
+                put(&f, 0, ++kept, 1, ENTRY_BYTES);
+            put(&f, 1, group, 1, GAP_BYTES);
+            raftlog_put_base(&f.batch, 1, group, 1);
+            write_all(&f, false);
+        }
+
+        real_ops = f.log->files->ops;
+        struct log_files_ops ops = *real_ops;
+        ops.read = counted_read;
+        f.log->files->ops = &ops;
+        readable_bytes = SIZE_MAX;
+        reads = 0;
+        read_bytes = 0;
+        ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+        ck_assert_uint_le(read_bytes, GROUPS * (group_size == 1 ? 2 * ENTRY_BYTES : GROUP_READ_BYTES));
+        ck_assert_uint_le(reads, GROUPS * 3);
+
+        reopen(&f);
+        for (uint64_t i = 1; i <= kept; i++)
+            ck_assert_int_eq(get(&f, 0, i, &(uint64_t){0}, &(size_t){0}), OK);
         end(&f);
     }
 }
@@ -910,7 +951,7 @@ Suite *suite_log(void)
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
         the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once,
-        a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
+        a_renewal_reads_about_what_it_moves, a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, the_log_of_another_owner_is_refused_unless_it_is_empty);
