@@ -55,6 +55,11 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record)
     return record->log_index <= (delete_is_requested(&record->origin) ? floor.requested : floor.index);
 }
 
+uint64_t floor_skip_removed(struct floor floor, uint64_t index)
+{
+    return MAX(index, floor.kept_count == 0 ? floor.index : floor.requested);
+}
+
 struct range floor_part(struct floor old, struct floor raised, int part)
 {
     return part == 0 ? (struct range){old.requested + 1, MIN(raised.requested, old.index)}

@@ -169,6 +169,19 @@ static enum err read_index(struct store *store, const struct store_snapshot *sna
     return err;
 }
 
+enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, struct floor *ret,
+                         struct why *why)
+{
+    struct store_value value;
+    store_value_init(&value);
+    struct bytes bytes;
+    enum err err = read_value(store, snapshot, slot, STORE_SLOT_FLOOR, &value, &bytes, why);
+    if (err == OK && !floor_decode(bytes, ret))
+        err = bad_value(slot, "floor", why);
+    store_value_done(&value);
+    return err;
+}
+
 enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                           struct msg_proven *ret, struct why *why)
 {
@@ -203,9 +216,7 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
-    enum err err = read_value(store, snapshot, slot, STORE_SLOT_FLOOR, &value, &bytes, why);
-    if (err == OK && !floor_decode(bytes, &row.floor))
-        err = bad_value(slot, "floor", why);
+    enum err err = slot_read_floor(store, snapshot, slot, &row.floor, why);
     if (err == OK)
         err = read_index(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &row.erase, why);
     if (err == OK)

@@ -189,6 +189,8 @@ MUST_USE enum err slot_read_state(struct store *store, const struct store_snapsh
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
  * and `digest` of the generations. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
+MUST_USE enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                  struct floor *ret, struct why *why);
 MUST_USE enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct msg_proven *ret, struct why *why);
 /* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. */
@@ -364,6 +366,9 @@ MUST_USE bool floor_decode(struct bytes value, struct floor *ret);
 /* Returns the floor after a RAISE_FLOOR command whose entry has the log index `index`. kept_count is not updated. */
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index);
 bool floor_removes(struct floor floor, const struct row_delete_record *record);
+/* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`
+ * if the floor shows that the records in between are gone. A scan would step over a tombstone for each of them. */
+uint64_t floor_skip_removed(struct floor floor, uint64_t index);
 /* Raising the floor removes delete records from two ranges of log indexes. floor_part returns one of them, which can be
  * empty. Part 0 is up to old.index, where only records of requested deletes are left. Part 1 is above old.index. */
 enum { FLOOR_PARTS = 2 };

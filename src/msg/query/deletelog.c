@@ -40,7 +40,7 @@ static bool is_wanted(const struct msg_deletes_query *query, const struct row_de
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }
 
-static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot,
+static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, struct floor floor,
                                 const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
                                 struct why *why)
 {
@@ -50,10 +50,10 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     uint64_t bytes = 0;
     bool more = false;
     uint64_t before = 0; /* log index of the previous record that the iterator returned */
-    struct store_iter *iter = query->since_index == UINT64_MAX
-                                  ? NULL
-                                  : store_iter_delete_log(msg->store, snapshot, query->slot, query->channel,
-                                                          query->since_index + 1, UINT64_MAX);
+    uint64_t after = floor_skip_removed(floor, query->since_index);
+    struct store_iter *iter = after == UINT64_MAX ? NULL
+                                                  : store_iter_delete_log(msg->store, snapshot, query->slot,
+                                                                          query->channel, after + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         bool wanted = is_wanted(query, row);
@@ -91,7 +91,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     else
         err = slot_read_state(msg->store, snapshot, query->slot, &state, why);
     if (err == OK)
-        err = collect_records(msg, snapshot, query, arena, &found, why);
+        err = collect_records(msg, snapshot, state.floor, query, arena, &found, why);
     store_snapshot_free(msg->store, snapshot);
     if (err == OK) {
         found.floor = query->only_requested ? state.floor.requested : state.floor.index;
@@ -104,10 +104,16 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
 enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
                          struct msg_deletes_sum *ret, struct why *why)
 {
+    /* No snapshot is needed: a record that is gone now is also gone when the iterator opens. */
+    struct floor floor;
+    enum err err = slot_read_floor(msg->store, NULL, slot, &floor, why);
+    if (err != OK)
+        return err;
+
     struct msg_deletes_sum sum = {0};
-    struct store_iter *iter = since_index >= through_index
-                                  ? NULL
-                                  : store_iter_delete_log(msg->store, NULL, slot, NULL, since_index + 1, through_index);
+    uint64_t after = floor_skip_removed(floor, since_index);
+    struct store_iter *iter =
+        after >= through_index ? NULL : store_iter_delete_log(msg->store, NULL, slot, NULL, after + 1, through_index);
     while (sum.count < max && iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         sum.oldest_ms = sum.count == 0 ? row->deleted_at_ms : sum.oldest_ms;
@@ -115,7 +121,7 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
         sum.messages += row->deleted_count;
         sum.count++;
     }
-    enum err err = store_iter_done(iter);
+    err = store_iter_done(iter);
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
     *ret = sum;

@@ -429,7 +429,7 @@ static bool take_first_job(void *arg, const struct job_entry *entry)
     return false;
 }
 
-static enum err find_first_above(struct job_source source, uint64_t index, struct first_entry *ret)
+static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
     *ret = (struct first_entry){0};
     if (index == UINT64_MAX)
@@ -439,7 +439,8 @@ static enum err find_first_above(struct job_source source, uint64_t index, struc
     if (err != OK)
         return err;
     uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;
-    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, index + 1, end);
+    uint64_t first = floor_skip_removed(floor, index) + 1;
+    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, first, end);
     if (store_iter_next(iter))
         ret->index = store_iter_seq(iter);
     return store_iter_done(iter);
@@ -448,13 +449,16 @@ static enum err find_first_above(struct job_source source, uint64_t index, struc
 enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret)
 {
     struct first_entry unapplied = {0}, unpurged = {0};
+    struct floor floor;
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     const struct job_source source = {msg->store, snapshot, slot, NULL};
     enum err err = slot_read_proven(msg->store, snapshot, slot, &ret->proven, NULL);
     if (err == OK)
-        err = find_first_above(source, ret->proven.applied, &unapplied);
+        err = slot_read_floor(msg->store, snapshot, slot, &floor, NULL);
     if (err == OK)
-        err = find_first_above(source, ret->proven.purged, &unpurged);
+        err = find_first_above(source, floor, ret->proven.applied, &unapplied);
+    if (err == OK)
+        err = find_first_above(source, floor, ret->proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
     ret->unapplied = unapplied.index;
     ret->unpurged = unpurged.index;

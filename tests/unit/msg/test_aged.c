@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "msg/jobs.h"
 #include "msg/retention.h"
 #include "unit.h"
 
@@ -287,10 +288,79 @@ START_TEST(a_job_reads_no_other_job)
 }
 END_TEST
 
+/* The records of expiries go first. With a requested delete before them, its record goes too. */
+START_TEST(no_read_of_the_delete_log_passes_the_removed_records)
+{
+    for (uint64_t requested = 0; requested <= 1; requested++) {
+        begin();
+        struct channel room = channel_of("room");
+        uint32_t slot = rig_slot(room);
+        rig_fill(&rig, "room", DELETED + LIVE);
+        uint64_t floor = rig.index[slot] + DELETED;
+        for (uint64_t seq = 1; seq <= DELETED + LIVE; seq++) {
+            struct command expiry = {
+                .kind = COMMAND_DELETE,
+                .delete_ = {.channel = room, .ranges = &(struct range){seq, seq}, .ranges_count = 1}};
+            if (seq > requested)
+                expiry.delete_.origin.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION);
+            msg_result_free(rig_apply(&rig, slot, &expiry));
+        }
+        rig_flush(&rig);
+        store_snapshot_free(rig.store, pin);
+        pin = store_snapshot_new(rig.store);
+
+        /* The floor of requested deletes stays at 0 in the first round. */
+        struct command raise = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {floor, .keeps_from = requested ? 0 : 1}};
+        msg_result_free(rig_apply(&rig, slot, &raise));
+        rig_flush(&rig);
+        steps = memdisk_steps(rig.disk);
+
+        const struct channel *channels[] = {NULL, &room};
+        for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
+            struct msg_deletes page;
+            struct msg_deletes_query query = {.slot = slot, .channel = channels[i]};
+            ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &page, why));
+            ck_assert_uint_eq(page.count, LIVE);
+            assert_cheap("the first page");
+        }
+
+        struct msg_deletes_sum sum;
+        ck_assert_ok(msg_sum_deletes(rig.msg, slot, 0, UINT64_MAX, UINT64_MAX, &sum, why));
+        ck_assert_uint_eq(sum.count, LIVE);
+        assert_cheap("the sum");
+
+        struct msg_unproven unproven;
+        ck_assert_int_eq(msg_find_unproven(rig.msg, slot, &unproven), OK);
+        ck_assert_uint_eq(unproven.unpurged, floor + 1);
+        assert_cheap("the search for unproven deletes");
+        finish();
+    }
+}
+END_TEST
+
+START_TEST(a_requested_delete_below_the_floor_is_still_read)
+{
+    begin();
+    uint32_t slot = rig_slot(channel_of("room"));
+    rig_fill(&rig, "room", LIVE);
+    rig_delete(&rig, "room", 1, 1);
+    struct command raise = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {rig.index[slot], .keeps_from = 1}};
+    msg_result_free(rig_apply(&rig, slot, &raise));
+    rig_flush(&rig);
+
+    struct msg_deletes page;
+    ck_assert_ok(msg_list_deletes(rig.msg, &(struct msg_deletes_query){.slot = slot}, &rig.arena, &page, why));
+    ck_assert_uint_eq(page.count, 1);
+    ck_assert_uint_eq(page.records[0].log_index, page.floor);
+    finish();
+}
+END_TEST
+
 Suite *suite_aged(void)
 {
     return UNIT_SUITE("aged", 60, no_read_or_write_passes_the_deleted_rows,
                       a_deleted_seq_leads_to_the_first_record_that_has_it, forget_continues_where_it_has_stopped,
                       forget_begins_again_after_a_delete, a_scan_reads_ttls_only_where_there_are_some,
-                      a_job_reads_no_other_job);
+                      a_job_reads_no_other_job, no_read_of_the_delete_log_passes_the_removed_records,
+                      a_requested_delete_below_the_floor_is_still_read);
 }
