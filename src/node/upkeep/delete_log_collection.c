@@ -18,18 +18,26 @@
  * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate.
  *
  * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
- * is old. */
+ * is old.
+ *
+ * Each removed record leaves a tombstone until RocksDB compacts it, and an iterator steps over these one by one. A full
+ * delete log has many of them between the two floors. So the leader remembers up to where no record is left, and its
+ * searches begin there. That stays true for its whole term: the state machine adds no record at or below the floor, and
+ * only a follower receives an install. */
 #include <string.h>
 
 #include "base/alloc.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
+#include "node/disk/background.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
 #include "node/upkeep/state.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
 #include "wire/command.h"
+
+enum { LACKED_LOG_MS = 600000 }; /* interval of the log line about records that a member lacks */
 
 struct collection_plan {
     raft_index floor_before, floor_after;
@@ -43,6 +51,7 @@ struct collection_plan {
 };
 
 struct bounds {
+    raft_index front;     /* no record is at or below this log index */
     raft_index confirmed; /* applied by every member */
     raft_index here;      /* applied by this node */
     uint64_t young_ms;    /* records from this time on are still within the retention */
@@ -58,9 +67,71 @@ static void find_bounds(struct group *group, const struct raft_status *status, s
             ret->confirmed = status->peers[i].applied;
 }
 
-/* If the first records after the floor are dated in the future, finds by bisection the first record that is not.
+/* ---- the front of the delete log ------------------------------------------------------------- */
+
+/* Returns a log index up to which the delete log is known to have no record; 0: nothing is known. */
+static raft_index known_front(const struct group *group)
+{
+    const struct removed_front *front = &upkeep_of(group)->front;
+    return front->term == group->term ? front->index : 0;
+}
+
+/* Given that no record is at or below `known`, finds the highest log index up to the floor for which that is true.
+ * Thread: any */
+static enum err find_front(struct node *node, slot_id slot, raft_index known, raft_index floor, raft_index *ret)
+{
+    struct msg_deletes_sum first;
+    enum err err = msg_sum_deletes(node->msg, slot, known, floor, 1, &first, NULL);
+    if (err == OK)
+        *ret = first.count == 0 ? floor : first.last_index - 1;
+    return err;
+}
+
+/* Thread: background */
+static void search_run(struct node_background_job *job)
+{
+    struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
+    struct msg_slot_state state;
+    front->found = 0;
+    enum err err = msg_get_slot_state(job->node->msg, front->slot, &state, NULL);
+    if (err == OK)
+        err = find_front(job->node, front->slot, 0, state.floor, &front->found);
+    (void)err; /* make_plan repeats the read, and reports the error */
+}
+
+static void search_done(struct node_background_job *job)
+{
+    struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
+    front->is_searching = false;
+    front->term = front->search_term;
+    front->index = front->found;
+}
+
+static void search_forget(struct node_background_job *job)
+{
+    CONTAINER_OF(job, struct removed_front, job)->is_searching = false;
+}
+
+/* Starts the first search of a term. It may pass any number of tombstones, so it does not run on the loop. */
+static void start_search(struct group *group)
+{
+    struct removed_front *front = &upkeep_of(group)->front;
+    if (front->is_searching)
+        return;
+
+    front->is_searching = true;
+    front->slot = group->slot;
+    front->search_term = group->term;
+    front->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CHECK, .run = search_run, .done = search_done, .forget = search_forget};
+    background_submit(group->node, &front->job);
+}
+
+/* ---- the plan -------------------------------------------------------------------------------- */
+
+/* If the first records after `front` are dated in the future, finds by bisection the first record that is not.
  * Sets *ret to its log index if it is older than young_ms, and otherwise to 0. */
-static enum err find_old_successor(struct node *node, slot_id slot, raft_index floor, uint64_t young_ms,
+static enum err find_old_successor(struct node *node, slot_id slot, raft_index front, uint64_t young_ms,
                                    raft_index *ret)
 {
     struct row_applied applied;
@@ -68,7 +139,7 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     uint64_t now_ms = node_time_ms(node);
     enum err err = OK;
     *ret = 0;
-    for (raft_index low = floor + 1, high = applied.index, at = low; err == OK && low <= high;
+    for (raft_index low = front + 1, high = applied.index, at = low; err == OK && low <= high;
          at = low + (high - low) / 2) {
         struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, at, high);
         const struct row_delete_record *record = store_iter_next(iter) ? store_iter_delete_record(iter) : NULL;
@@ -89,9 +160,9 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
                          raft_index *ret_by_age)
 {
     raft_index old_to;
-    enum err err = find_old_successor(group->node, group->slot, plan->requested_before, bounds->young_ms, &old_to);
+    enum err err = find_old_successor(group->node, group->slot, bounds->front, bounds->young_ms, &old_to);
     struct store_iter *iter =
-        store_iter_delete_log(group->node->store, NULL, group->slot, NULL, plan->requested_before + 1, bounds->here);
+        store_iter_delete_log(group->node->store, NULL, group->slot, NULL, bounds->front + 1, bounds->here);
     raft_index must_stay = bounds->here + 1; /* the log index from which records are young, or have not been read */
     raft_index unneeded = MAX(bounds->confirmed, plan->floor_before); /* no member needs a record up to this index */
     *ret_by_age = 0;
@@ -161,7 +232,9 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     struct bounds bounds;
     find_bounds(group, &status, &bounds);
     raft_index by_age;
-    err = pass_old(group, &bounds, ret, &by_age);
+    err = find_front(node, group->slot, known_front(group), state.floor, &bounds.front);
+    if (err == OK)
+        err = pass_old(group, &bounds, ret, &by_age);
     if (err == OK)
         err = pass_excess(group, &bounds, state.above_floor_count, ret);
     struct msg_unproven unproven;
@@ -173,6 +246,9 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
         node_fail(node, err, "cannot read the delete log");
     if (err != OK)
         return false;
+
+    upkeep_of(group)->front.term = group->term;
+    upkeep_of(group)->front.index = bounds.front;
     if (force) {
         ret->is_forced = true;
         ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
@@ -203,30 +279,45 @@ static bool has_work(const struct collection_plan *plan)
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
 }
 
-static enum err propose(struct group *group, const struct collection_plan *plan, struct raft_pos *ret_pos)
+static enum err propose(struct group *group, const struct collection_plan *plan, bool is_ordered,
+                        struct raft_pos *ret_pos)
 {
     struct command command = {.kind = COMMAND_RAISE_FLOOR,
                               .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_after + 1}};
     FAILPOINT("collect.propose");
     enum err err = route_propose_own(group, &command, ret_pos);
-    if (err == OK) {
-        log_info("node", "removing old records of the delete log", "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d",
-                 group->slot, plan->floor_before, plan->floor_after, plan->is_forced);
+    if (err != OK)
+        return err;
+
+    /* Each slot with a full or old delete log gets here every few seconds. That is news only if it costs a member its
+     * delta, or if an operator has asked for it. */
+    if (is_ordered) {
+        log_info("node", "removing old records of the delete log on request",
+                 "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d", group->slot, plan->floor_before,
+                 plan->floor_after, plan->is_forced);
+    } else if (plan->is_forced) {
+        log_every(LACKED_LOG_MS, LOG_LEVEL_INFO, "node", "the delete log is full, removing records that a member lacks",
+                  "slot=%u to=%" PRIu64, group->slot, plan->floor_after);
+    } else {
+        log_debug("node", "removing old records of the delete log", "slot=%u from=%" PRIu64 " to=%" PRIu64, group->slot,
+                  plan->floor_before, plan->floor_after);
     }
-    return err;
+    return OK;
 }
 
 /* Loads into the cache the rows that make_plan will read, except records that are removed only because of
- * delete_log_max_records. */
-static void read_old_records(struct node *node, slot_id slot, uint64_t young_ms)
+ * delete_log_max_records. `front` is the result of known_front. */
+static void read_old_records(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
     raft_index old_to;
+    uint64_t young_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
-        find_old_successor(node, slot, state.requested_floor, young_ms, &old_to) != OK)
+        find_front(node, slot, front, state.floor, &front) != OK ||
+        find_old_successor(node, slot, front, young_ms, &old_to) != OK)
         return;
-    struct store_iter *iter =
-        store_iter_delete_log(node->store, NULL, slot, NULL, state.requested_floor + 1, UINT64_MAX);
+
+    struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, front + 1, UINT64_MAX);
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->deleted_at_ms >= young_ms && record->log_index >= old_to)
@@ -248,11 +339,14 @@ void delete_log_second(struct group *group)
         upkeep->delete_log.blocked_by = NULL;
         return;
     }
-    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS ||
-        !reads_pass(&upkeep->collection_gate, group, read_old_records,
-                    node_ago_ms(node, node->options.delete_log_retention_ms))) {
+    if (upkeep->front.term != group->term) {
+        start_search(group);
         return;
     }
+    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS ||
+        !reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
+        return;
+
     upkeep->collected_ms = node->now_ms;
     struct collection_plan plan;
     if (!make_plan(group, false, &plan)) {
@@ -263,7 +357,7 @@ void delete_log_second(struct group *group)
         (struct owed){.blocked_by = blocked_by(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
     struct raft_pos pos;
     /* If the proposal is refused, the next check retries. */
-    if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, &pos) == OK && plan.has_more)
+    if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, false, &pos) == OK && plan.has_more)
         upkeep->collected_ms -= NODE_COLLECT_INTERVAL_MS; /* continue in the next second, to keep up with expiry */
 }
 
@@ -286,7 +380,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
     struct raft_pos pos;
-    enum err err = propose(group, &plan, &pos);
+    enum err err = propose(group, &plan, true, &pos);
     if (err != OK) {
         waiter_finish(node, call, err, NULL);
         return;

@@ -16,6 +16,19 @@ struct log_sample {
     uint64_t bytes; /* size of all entries up to index, counted from an arbitrary earlier point */
 };
 
+/* What a leader knows about the front of its delete log (delete_log_collection.c). */
+struct removed_front {
+    raft_term term;   /* the term for which `index` is known; 0: none */
+    raft_index index; /* the delete log has no record up to this log index. At most the floor */
+
+    /* The first search of a term. While is_searching, the background thread owns the fields after it. */
+    bool is_searching;
+    struct node_background_job job;
+    slot_id slot;
+    raft_term search_term;
+    raft_index found;
+};
+
 struct slot_upkeep {
     /* log_retention.c */
     struct log_sample *samples; /* owned, by ascending index; NULL until the first sample */
@@ -31,6 +44,7 @@ struct slot_upkeep {
     uint64_t future_ms;     /* since when the newest dedup generation has been dated in the future; 0: it is not */
     uint64_t collected_ms;  /* when delete_log_collection.c last checked the slot */
     struct reads_gate generation_gate, collection_gate;
+    struct removed_front front;
 
     struct owed raft_log, delete_log;
 };

@@ -6,6 +6,7 @@
 #include "memdisk_internal.h"
 #include "msg/retention.h"
 #include "node/state/node_state.h"
+#include "sys/log.h"
 
 Suite *suite_retention(void);
 
@@ -458,6 +459,115 @@ START_TEST(late_expiry_is_overdue)
 }
 END_TEST
 
+/* ---- a full delete log ----------------------------------------------------------------------- */
+enum { KEPT_RECORDS = 10 };
+
+/* Sends a message to each of some channels that keep only one, and waits until the earlier ones have expired. */
+static void expire_in_channels(struct world *world, node_id leader, int channels)
+{
+    for (int i = 0; i < channels; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "room-%d", i);
+        send_to(world, leader, name, 1);
+    }
+    world_run(world, 10000);
+}
+
+static void limit_delete_log(struct world *world, node_id nodes)
+{
+    for (node_id id = 1; id <= nodes; id++)
+        world_node(world, id)->options.delete_log_max_records = KEPT_RECORDS;
+}
+
+/* Returns the rows that the node's iterators visit in the next minute. */
+static uint64_t steps_of_a_minute(struct world *world, node_id id)
+{
+    uint64_t before = memdisk_steps(world->machines[id].disk);
+    world_run(world, MINUTE_MS);
+    return memdisk_steps(world->machines[id].disk) - before;
+}
+
+/* The record of a requested delete stays, and the removed records of expiries are before it. Open snapshots keep their
+ * tombstones, as RocksDB does until a compaction. */
+START_TEST(the_loop_does_not_pass_removed_delete_records)
+{
+    enum { NODES = 3, EXPIRIES = 1000 };
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    for (node_id id = 1; id <= NODES; id++)
+        world_node(world, id)->options.erase_deadline_ms = 2000;
+    set_rule(world, leader, (struct retention){.max_messages = 1});
+    expire_in_channels(world, leader, EXPIRIES);
+    expire_in_channels(world, leader, EXPIRIES);
+    send_to(world, leader, "c", 1);
+    delete_seqs(world, leader, 1, 1);
+    expire_in_channels(world, leader, 2 * KEPT_RECORDS);
+    world_run(world, MINUTE_MS); /* until all is purged */
+
+    struct store_snapshot *pins[NODES + 1];
+    for (node_id id = 1; id <= NODES; id++)
+        pins[id] = store_snapshot_new(world->machines[id].store);
+    limit_delete_log(world, NODES);
+    world_run(world, MINUTE_MS);
+    ck_assert_uint_eq(test_state(world, leader).delete_log_count, KEPT_RECORDS + 1);
+    ck_assert_uint_lt(steps_of_a_minute(world, leader), EXPIRIES);
+
+    /* A new leader passes them once, and not on its loop. */
+    node_id next = leader % NODES + 1;
+    struct test_call call;
+    world->machines[next].is_background_stalled = true;
+    ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, next, 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+    ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
+    world->machines[next].is_background_stalled = false;
+    world_run(world, MINUTE_MS);
+    ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
+
+    /* The remaining records still go when they are old. */
+    world_node(world, next)->options.delete_log_retention_ms = MINUTE_MS;
+    world_run(world, MINUTE_MS);
+    ck_assert_uint_eq(test_state(world, next).delete_log_count, 0);
+
+    for (node_id id = 1; id <= NODES; id++)
+        store_snapshot_free(world->machines[id].store, pins[id]);
+    world_free(world);
+}
+END_TEST
+
+/* Only a purge is worth a line. */
+START_TEST(retention_with_a_full_delete_log_is_not_logged)
+{
+    enum { NODES = 3, ROUNDS = 30, CHANNELS = 20 };
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    limit_delete_log(world, NODES);
+    set_rule(world, leader, (struct retention){.max_messages = 1});
+    expire_in_channels(world, leader, CHANNELS);
+
+    FILE *file = tmpfile();
+    ck_assert_ptr_nonnull(file);
+    log_set_fd(fileno(file));
+    log_set(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
+    for (int round = 0; round < ROUNDS; round++)
+        expire_in_channels(world, leader, CHANNELS);
+    world_run(world, 10000);
+    log_set_fd(2);
+    ck_assert_uint_eq(test_state(world, leader).delete_log_count, KEPT_RECORDS);
+
+    char line[1024];
+    uint32_t purges = 0;
+    rewind(file);
+    for (; fgets(line, sizeof(line), file) != NULL; purges++)
+        ck_assert_msg(strstr(line, "deleted messages purged from all files") != NULL, "%s", line);
+    ck_assert_uint_gt(purges, 0);
+    ck_assert_uint_le(purges, NODES * ROUNDS * 10000 / MINUTE_MS);
+    ck_assert_int_eq(fclose(file), 0);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_retention(void)
 {
     return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
@@ -468,5 +578,6 @@ Suite *suite_retention(void)
                       channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name,
                       a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
                       sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
-                      a_backlog_in_one_channel_is_overdue);
+                      a_backlog_in_one_channel_is_overdue, the_loop_does_not_pass_removed_delete_records,
+                      retention_with_a_full_delete_log_is_not_logged);
 }
