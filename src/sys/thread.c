@@ -3,11 +3,13 @@
 #include "sys/thread.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <time.h>
+#include <unistd.h>
 
 static void *run_thread(void *arg)
 {
@@ -37,13 +39,25 @@ void thread_join(struct thread *thread)
     thread->is_started = false;
 }
 
-/* On Linux, getpriority and setpriority apply to the calling thread, not to the whole process. */
-void thread_lower_priority(int nice)
+int thread_id(void)
 {
-    errno = 0;
-    int now = getpriority(PRIO_PROCESS, 0);
-    if (errno == 0 && now < nice)
-        (void)setpriority(PRIO_PROCESS, 0, nice);
+    return gettid();
+}
+
+bool thread_is_runnable(int id)
+{
+    char path[48], text[64];
+    (void)snprintf(path, sizeof(path), "/proc/self/task/%d/stat", id);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t len = read(fd, text, sizeof(text) - 1);
+    (void)close(fd);
+
+    /* The text begins with "id (name) state". Only the name can contain a parenthesis. */
+    text[MAX(len, 0)] = '\0';
+    const char *name_end = strrchr(text, ')');
+    return name_end != NULL && strncmp(name_end, ") R", 3) == 0;
 }
 
 void thread_never_preempt(void)

@@ -27,9 +27,11 @@ struct thread {
 MUST_USE enum err thread_start(struct thread *thread, const char *name, void (*run)(void *arg), void *arg);
 /* Waits until run has returned. Does nothing if the thread was never started, or was joined before. */
 void thread_join(struct thread *thread);
-/* Raises the calling thread's nice value to `nice`; never lowers it. `nice` is an absolute value, because an
- * increment could starve the thread in a process that already has a low priority. A failure is ignored. */
-void thread_lower_priority(int nice);
+/* Returns the number by which the kernel knows the calling thread. */
+int thread_id(void);
+/* Returns whether the thread of this process with that thread_id is running or waits for a processor. Returns false if
+ * it sleeps, for example in a read of the disk, or if /proc cannot be read. Costs three system calls. */
+bool thread_is_runnable(int id);
 /* From now on, the calling thread does not interrupt a running thread when it wakes up (SCHED_BATCH, see sched(7)). Its
  * share of the processors stays the same. Does nothing if the process has another policy than the default, or if the
  * system refuses. */

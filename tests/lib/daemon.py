@@ -168,7 +168,7 @@ class Node:
         """Sends SIGKILL and waits for the end of the process."""
         if self.is_running():
             self.process.send_signal(signal.SIGKILL)
-        return self.wait_end(PATIENCE)  # threads with a low priority must run to end, too
+        return self.wait_end(PATIENCE)
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)

@@ -101,8 +101,8 @@ static struct http *new_http(const struct http_options *options, struct node *no
     address_limits_init(&http->address_limits);
     mutex_init(&http->shared.config_lock);
     http_show_config(http, options->config, options->config_count);
-    worker_init(&http->worker, suspend_work);
-    worker_init(&http->read_threads, suspend_read);
+    worker_init(&http->worker, suspend_work, options->threads);
+    worker_init(&http->read_threads, suspend_read, options->threads);
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
     http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */

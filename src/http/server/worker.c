@@ -7,7 +7,7 @@
 #include "sys/clock.h"
 
 enum {
-    NICE = 10,            /* lower priority than the event loops, which serve the short requests */
+    POLL_MS = 2, /* no event tells that a handler has begun to wait for the disk, so one thread checks this often */
     OVERTAKE_MAX_MS = 200 /* a request that has been queued for this long is not overtaken any more */
 };
 
@@ -21,15 +21,61 @@ static uint64_t size_of(const struct exchange *ex)
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
-/* Waits for the next request and removes it from the queue. Returns NULL when the thread must end. */
-static struct exchange *take(struct worker_pool *worker)
+/* Whether another handler may begin. The caller holds the lock. */
+static bool has_processor(const struct worker_pool *worker)
 {
-    struct list *first;
+    uint64_t now_ms = clock_mono_ms();
+    uint32_t threads = atomic_load(&worker->started), busy = 0;
+    for (uint32_t i = 0; i < threads; i++)
+        busy += worker->turns[i].ends_ms > now_ms;
+
+    /* Asking the kernel is slow, so stop as soon as the answer is known. */
+    uint32_t runnable = 0;
+    for (uint32_t i = 0; i < threads && busy >= worker->runnable_max && runnable < worker->runnable_max; i++) {
+        if (worker->turns[i].ends_ms <= now_ms)
+            continue;
+        if (thread_is_runnable(worker->turns[i].thread_id))
+            runnable++;
+        else
+            busy--;
+    }
+    return busy < worker->runnable_max;
+}
+
+/* Waits until the first request may begin, and returns it. Returns NULL when the thread must end. The caller holds the
+ * lock. */
+static struct list *wait_for_first(struct worker_pool *worker)
+{
+    for (;;) {
+        struct list *first = list_first(&worker->requests);
+        if (first == NULL ? worker->must_end : has_processor(worker))
+            return first;
+
+        if (first == NULL || worker->is_polled) {
+            cond_wait(&worker->changed, &worker->lock);
+        } else {
+            worker->is_polled = true;
+            cond_wait_for(&worker->changed, &worker->lock, POLL_MS);
+            worker->is_polled = false;
+        }
+    }
+}
+
+/* Ends the thread's turn, waits for the next request and removes it from the queue. Returns NULL when the thread must
+ * end. */
+static struct exchange *take(struct worker_pool *worker, uint32_t number, int id)
+{
     mutex_lock(&worker->lock);
-    while ((first = list_first(&worker->requests)) == NULL && !worker->must_end)
-        cond_wait(&worker->changed, &worker->lock);
-    if (first != NULL)
+    worker->turns[number].ends_ms = 0;
+    struct list *first = wait_for_first(worker);
+    if (first != NULL) {
         list_remove(first);
+        worker->turns[number] = (struct worker_turn){id, clock_mono_ms() + WORKER_TURN_MS};
+    }
+
+    /* Another thread must now begin the next request, or poll until it may, or end. */
+    if (list_is_empty(&worker->requests) ? worker->must_end : !worker->is_polled)
+        cond_signal(&worker->changed);
     mutex_unlock(&worker->lock);
     return first == NULL ? NULL : request_at(first);
 }
@@ -39,17 +85,20 @@ static void serve(void *arg)
     struct worker_pool *worker = arg;
     struct exchange *ex;
     uint32_t number = atomic_fetch_add(&worker->started, 1);
-    thread_lower_priority(NICE);
-    while ((ex = take(worker)) != NULL)
+    int id = thread_id();
+    thread_never_preempt(); /* the event loops serve the short requests */
+    while ((ex = take(worker, number, id)) != NULL)
         worker->run(ex, number);
 }
 
-void worker_init(struct worker_pool *worker, worker_function *run)
+void worker_init(struct worker_pool *worker, worker_function *run, uint32_t runnable_max)
 {
+    assert(runnable_max > 0);
     mutex_init(&worker->lock);
     cond_init(&worker->changed);
     list_init(&worker->requests);
     worker->run = run;
+    worker->runnable_max = runnable_max;
 }
 
 enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count)

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A pool of threads that run the slow handlers of all event loops, so that other connections need not wait. In its
  * queue, requests with small bodies come first, and parts of streams last. After 200 ms in the queue, a request is no
- * longer overtaken. The threads have a lower scheduling priority than the event loops, which serve the short
- * requests. */
+ * longer overtaken.
+ *
+ * A pool can have many threads, so that many reads can wait for the disk. But if all of them computed at once, they would
+ * take the processors from the event loops and the node loop. So a thread begins a request only while few others are
+ * runnable. A lower priority cannot replace this limit: a busy machine would starve the threads, and with them their
+ * clients and every thread that waits for a mutex that they hold. */
 #ifndef HTTP_WORKER_H
 #define HTTP_WORKER_H
 
@@ -10,22 +14,35 @@
 #include "http/request/internal/exchange.h"
 #include "sys/thread.h"
 
-enum { WORKER_THREADS_MAX = HTTP_MAX_THREADS / 2 };
+enum {
+    WORKER_THREADS_MAX = HTTP_MAX_THREADS / 2,
+    WORKER_TURN_MS = 100 /* a handler that has run for this long no longer keeps other requests from beginning */
+};
 
 /* Does the work of a request. Called on a thread of the pool, with that thread's number. */
 typedef void worker_function(struct exchange *ex, uint32_t thread);
 
+/* What a thread of the pool is doing. */
+struct worker_turn {
+    int thread_id;
+    uint64_t ends_ms; /* monotonic: WORKER_TURN_MS after its handler began; 0: it runs none */
+};
+
 struct worker_pool {
-    struct mutex lock;   /* protects the next three */
+    struct mutex lock;   /* protects the next five */
     struct cond changed; /* signalled when requests or must_end change */
     struct list requests;
     bool must_end;
+    bool is_polled; /* a thread will soon check again whether the first request may begin */
+    struct worker_turn turns[WORKER_THREADS_MAX];
+    uint32_t runnable_max;
     worker_function *run;
     atomic_uint started; /* number of started threads; gives each thread its number */
     struct thread threads[WORKER_THREADS_MAX];
 };
 
-void worker_init(struct worker_pool *worker, worker_function *run);
+/* No request begins while the handlers of runnable_max others are running or wait for a processor. */
+void worker_init(struct worker_pool *worker, worker_function *run, uint32_t runnable_max);
 /* Starts count threads, named after kind. Errors: ERR_IO  as thread_start; call worker_stop */
 MUST_USE enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count);
 /* Waits until the threads have ended. No request may be left. */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The thread of one background lane (driver.h): runs one job at a time, and wakes the loop when the job is done. With
- * is_low_priority the thread has a low priority, so that it does not slow down the loop and the disk thread. */
+/* The thread of one background lane (driver.h): runs one job at a time, and wakes the loop when the job is done.
+ *
+ * The thread has normal priority. It takes RocksDB's mutex, for which the loop would wait while a busy machine starves
+ * the thread. */
 #include "node/real/real.h"
-
-enum { NICE = 10 };
 
 static struct node_background_job *background_wait(struct real_background *background)
 {
@@ -19,8 +19,6 @@ static struct node_background_job *background_wait(struct real_background *backg
 static void background_run(void *arg)
 {
     struct real_background *background = arg;
-    if (background->is_low_priority)
-        thread_lower_priority(NICE);
     for (struct node_background_job *job = background_wait(background); job != NULL;
          job = background_wait(background)) {
         node_background_run(job);
@@ -29,12 +27,11 @@ static void background_run(void *arg)
     }
 }
 
-enum err real_background_start(struct real_background *background, const char *name, bool is_low_priority,
-                               void (*on_done)(void *arg), void *arg)
+enum err real_background_start(struct real_background *background, const char *name, void (*on_done)(void *arg),
+                               void *arg)
 {
     mutex_init(&background->lock);
     cond_init(&background->has_job);
-    background->is_low_priority = is_low_priority;
     background->on_done = on_done;
     background->arg = arg;
     return thread_start(&background->thread, name, background_run, background);

@@ -66,11 +66,7 @@ static enum err real_start_lane(struct real *real, unsigned lane, struct why *wh
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
     const char *name = names[MIN(lane, (unsigned)NODE_BACKGROUND_READ)];
-    /* Reads and flushes keep normal priority: clients wait for reads, and a late flush stops writes. So do
-     * compactions and purges: RocksDB's own threads do their work, and this one holds RocksDB's mutex, for which the
-     * loop would wait while a busy machine starves it. */
-    bool is_low_priority = lane < NODE_BACKGROUND_COMPACTION;
-    if (real_background_start(&real->background[lane], name, is_low_priority, world_wake, real) != OK)
+    if (real_background_start(&real->background[lane], name, world_wake, real) != OK)
         return why_set(why, ERR_INTERNAL, "cannot start the thread '%s'", name);
     real->lanes_count = lane + 1;
     return OK;

@@ -76,12 +76,11 @@ struct real_background {
     struct node_background_job *job; /* under lock; NULL: none */
     bool is_stopped;                 /* under lock */
     atomic_bool is_done;             /* the job has run, and the loop has not seen that yet */
-    bool is_low_priority;
-    void (*on_done)(void *arg); /* Thread: background */
-    void *arg;                  /* borrowed */
+    void (*on_done)(void *arg);      /* Thread: background */
+    void *arg;                       /* borrowed */
 };
 
-MUST_USE enum err real_background_start(struct real_background *background, const char *name, bool is_low_priority,
+MUST_USE enum err real_background_start(struct real_background *background, const char *name,
                                         void (*on_done)(void *arg), void *arg);
 /* Thread: loop */
 void real_background_submit(struct real_background *background, struct node_background_job *job);

@@ -13,6 +13,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 enum {
@@ -233,7 +234,7 @@ static void run(void *arg)
 {
     struct greedy *greedy = arg;
     uint64_t tick_ms = 0;
-    thread_lower_priority(NICE);
+    (void)setpriority(PRIO_PROCESS, 0, NICE); /* on Linux, this applies to the calling thread only */
     while (!atomic_load(&greedy->must_end)) {
         uint64_t now_ms = clock_mono_ms();
         prepare_polls(greedy, now_ms);

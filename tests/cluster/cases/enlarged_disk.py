@@ -28,7 +28,7 @@ def send_until_full(node):
 
 
 def wait_for_compactions(cluster, node):
-    """They have a low priority, so on a busy machine they need long to fill the disk."""
+    """On a busy machine they need long to fill the disk."""
 
     def have_ended():
         expect(node.is_running(), "the node has ended")

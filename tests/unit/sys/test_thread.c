@@ -2,7 +2,7 @@
 #include "suites.h"
 
 #include <string.h>
-#include <sys/resource.h>
+#include <unistd.h>
 
 #include "sys/clock.h"
 #include "sys/thread.h"
@@ -114,28 +114,35 @@ START_TEST(conditions_wake_threads)
 }
 END_TEST
 
-static void lower_priority(void *arg)
+static struct mutex gate;
+
+static void take_lock(void *id)
 {
-    thread_lower_priority(*(int *)arg);
-    *(int *)arg = getpriority(PRIO_PROCESS, 0);
+    atomic_store((atomic_int *)id, thread_id());
+    mutex_lock(&gate);
+    mutex_unlock(&gate);
 }
 
-START_TEST(a_thread_lowers_only_its_own_priority)
+START_TEST(a_thread_that_sleeps_is_not_runnable)
 {
     struct thread thread;
-    int before = getpriority(PRIO_PROCESS, 0);
-    for (int nice = before - 1; nice <= 19; nice++) {
-        int got = nice;
-        ck_assert_int_eq(thread_start(&thread, "low", lower_priority, &got), OK);
-        thread_join(&thread);
-        ck_assert_int_eq(got, nice < before ? before : nice);
-    }
-    ck_assert_int_eq(getpriority(PRIO_PROCESS, 0), before);
+    atomic_int id = 0;
+    ck_assert(thread_is_runnable(thread_id()));
+
+    mutex_init(&gate);
+    mutex_lock(&gate);
+    ck_assert_int_eq(thread_start(&thread, "a) R (b", take_lock, &id), OK);
+    while (atomic_load(&id) == 0 || thread_is_runnable(atomic_load(&id)))
+        (void)usleep(1000); /* the test fails by its time limit */
+
+    mutex_unlock(&gate);
+    thread_join(&thread);
+    mutex_done(&gate);
 }
 END_TEST
 
 Suite *suite_thread(void)
 {
     return UNIT_SUITE("thread", 60, start_name_and_join, owner_is_one_thread, assert_thread_aborts_in_other_threads,
-                      conditions_wake_threads, a_thread_lowers_only_its_own_priority);
+                      conditions_wake_threads, a_thread_that_sleeps_is_not_runnable);
 }
