@@ -86,7 +86,8 @@ struct engine_ops {
     bool (*has_damage)(struct engine *engine); /* as store_has_damage */
     /* Empties the block cache. */
     void (*forget_cached)(struct engine *engine);
-    void (*stats)(struct engine *engine, struct store_stats *ret); /* adds the metrics of the engine */
+    /* Adds the metrics of the engine. Those that need a visit to each file are added only with visits_files. */
+    void (*stats)(struct engine *engine, bool visits_files, struct store_stats *ret);
 
     /* Returns the interface to the files of the Raft log. The caller owns the result. */
     struct log_files *(*log_files)(struct engine *engine);

@@ -682,11 +682,10 @@ static void rocks_forget_cached(struct engine *engine)
     size_cache(rocks);
 }
 
-static void rocks_stats(struct engine *engine, struct store_stats *ret)
+static void rocks_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
     struct rocks *rocks = rocks_of(engine);
     ret->memtable_bytes = rocks_property_sum(rocks, "rocksdb.cur-size-all-mem-tables");
-    ret->table_readers_bytes = rocks_property_sum(rocks, "rocksdb.estimate-table-readers-mem");
     ret->live_sst_bytes = rocks_property_sum(rocks, "rocksdb.live-sst-files-size");
     ret->pending_compaction_bytes = rocks_property_sum(rocks, "rocksdb.estimate-pending-compaction-bytes");
     ret->estimated_keys = rocks_property_sum(rocks, "rocksdb.estimate-num-keys");
@@ -701,7 +700,12 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->block_cache_limit_bytes = rocks->cache_bytes;
     ret->block_hits = atomic_load(&rocks->block_hits);
     ret->block_misses = atomic_load(&rocks->block_misses);
-    ret->wal_bytes = rocks_wal_bytes(rocks);
+
+    if (visits_files) {
+        ret->table_readers_bytes = rocks_property_sum(rocks, "rocksdb.estimate-table-readers-mem");
+        ret->wal_bytes = rocks_wal_bytes(rocks);
+    }
+
     struct file_disk disk;
     if (file_disk_of(rocks->dir, &disk, NULL) == OK) {
         ret->disk_free_bytes = disk.free_bytes;

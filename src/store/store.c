@@ -14,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "store/sizes.h"
 #include "store/rocks.h"
 #include "sys/clock.h"
 #include "sys/failpoint.h"
@@ -615,7 +616,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
 
     /* After a start on a nearly full disk, the rows of the last run are still in the write-ahead log. */
     struct store_stats stats = {0};
-    engine->ops->stats(engine, &stats);
+    engine->ops->stats(engine, true, &stats);
     atomic_store(&store->unflushed_bytes, stats.wal_bytes);
     *ret_store = store;
     return OK;
@@ -659,13 +660,23 @@ void store_keep_free(struct store *store, uint64_t bytes)
 void store_stats(struct store *store, struct store_stats *ret)
 {
     *ret = (struct store_stats){0};
-    store->engine->ops->stats(store->engine, ret);
+    store->engine->ops->stats(store->engine, true, ret);
     ret->snapshots = (uint64_t)atomic_load(&store->open_snapshots);
     ret->raft_log_bytes = store->log == NULL ? 0 : raftlog_bytes(store->log);
     ret->writes = atomic_load(&store->writes);
     ret->synced_writes = atomic_load(&store->synced_writes);
     ret->written_bytes = atomic_load(&store->written_bytes);
     ret->range_tombstones_in_memtables = atomic_load(&store->tombstones);
+}
+
+struct store_sizes store_get_sizes(struct store *store)
+{
+    struct store_stats stats = {0};
+    store->engine->ops->stats(store->engine, false, &stats);
+    return (struct store_sizes){.live_sst_bytes = stats.live_sst_bytes,
+                                .written_bytes = atomic_load(&store->written_bytes),
+                                .disk_free_bytes = stats.disk_free_bytes,
+                                .disk_total_bytes = stats.disk_total_bytes};
 }
 
 const char *store_family_name(enum store_family family)
@@ -739,7 +750,7 @@ enum err store_poll(struct store *store, struct why *why)
 {
     struct store_stats stats = {0};
     struct engine *engine = store->engine;
-    engine->ops->stats(engine, &stats);
+    engine->ops->stats(engine, false, &stats);
     /* background_errors counts since the store was opened. It need not be reset, because the first error stops the
      * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)

@@ -19,6 +19,7 @@
 #include "node/health/alarm.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
+#include "store/sizes.h"
 #include "sys/log.h"
 #include "wire/command.h"
 
@@ -284,13 +285,12 @@ void space_follow_options(struct node *node, const struct node_options *before)
 
 static void read_sizes(struct node *node, struct space_measurement *ret)
 {
-    struct store_stats stats;
-    store_stats(node->store, &stats);
+    struct store_sizes sizes = store_get_sizes(node->store);
     uint64_t released = node->space->ballast == BALLAST_RELEASED ? node->options.disk_ballast_bytes : 0;
-    ret->total_bytes = stats.disk_total_bytes;
-    ret->table_bytes = stats.live_sst_bytes;
-    ret->written_bytes = stats.written_bytes;
-    ret->free_bytes = stats.disk_free_bytes;
+    ret->total_bytes = sizes.disk_total_bytes;
+    ret->table_bytes = sizes.live_sst_bytes;
+    ret->written_bytes = sizes.written_bytes;
+    ret->free_bytes = sizes.disk_free_bytes;
     ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
 }
 

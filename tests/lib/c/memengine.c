@@ -640,8 +640,9 @@ static void memory_forget_cached(struct engine *engine)
     mutex_unlock(&disk->lock);
 }
 
-static void memory_stats(struct engine *engine, struct store_stats *ret)
+static void memory_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
+    (void)visits_files;
     struct memdisk *disk = disk_of(engine);
     mutex_lock(&disk->lock);
     for (int i = 0; i < STORE_FAMILIES; i++) {
@@ -658,7 +659,7 @@ static void memory_stats(struct engine *engine, struct store_stats *ret)
 static bool memory_has_space(struct engine *engine, uint64_t bytes)
 {
     struct store_stats stats = {0};
-    memory_stats(engine, &stats);
+    memory_stats(engine, false, &stats);
     return stats.disk_total_bytes == 0 || stats.disk_free_bytes >= atomic_load(&engine->reserve_bytes) + bytes;
 }
 

@@ -6,7 +6,9 @@
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/inotify.h>
 #include <sys/mount.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <time.h>
@@ -189,6 +191,76 @@ START_TEST(four_threads_write_and_all_is_there_after_a_restart)
     node_stop(node, 5000);
     for (int i = 0; i < THREADS; i++)
         caller_done(&callers[i]);
+    free(dir);
+}
+END_TEST
+
+/* Any thread may hold RocksDB's mutex, which the loop needs. */
+START_TEST(no_thread_has_a_lower_priority)
+{
+    char *dir = unit_temp_dir();
+    struct node *node = start(dir);
+    struct caller caller;
+    caller_init(&caller, node, 0);
+    caller_run(&caller); /* meanwhile, the threads have started */
+
+    struct file_names threads = {0};
+    ck_assert_int_eq(file_list("/proc/self/task", &threads, NULL), OK);
+    ck_assert_uint_gt(threads.count, NODE_BACKGROUND_READ);
+    for (size_t i = 0; i < threads.count; i++) {
+        errno = 0;
+        int nice = getpriority(PRIO_PROCESS, (id_t)strtoul(threads.items[i], NULL, 10));
+        if (errno != ESRCH) /* the thread has ended */
+            ck_assert_int_eq(nice, getpriority(PRIO_PROCESS, 0));
+    }
+
+    file_names_done(&threads);
+    node_stop(node, 5000);
+    caller_done(&caller);
+    free(dir);
+}
+END_TEST
+
+/* Returns how often the watched directory itself has been opened since the last call. */
+static uint32_t count_listings(int watch)
+{
+    _Alignas(struct inotify_event) char events[4096];
+    uint32_t count = 0;
+    for (ssize_t len; (len = read(watch, events, sizeof(events))) > 0;) {
+        for (const char *at = events; at < events + len;) {
+            const struct inotify_event *event = (const void *)at;
+            count += event->len == 0 && (event->mask & IN_OPEN) != 0;
+            at += sizeof(*event) + event->len;
+        }
+    }
+    return count;
+}
+
+/* The disk thread checks the store each second, and no write goes on meanwhile. A large store has many thousands of
+ * files. */
+START_TEST(an_idle_node_does_not_list_its_tables)
+{
+    char *dir = unit_temp_dir(), *db;
+    struct node *node = start(dir);
+    int watch = inotify_init1(IN_NONBLOCK);
+    ck_assert_int_gt(asprintf(&db, "%s/db", dir), 0);
+    ck_assert_int_ge(inotify_add_watch(watch, db, IN_OPEN | IN_CLOSE), 0);
+
+    /* RocksDB may still be removing old files after the start. */
+    uint32_t listings = 1;
+    for (int round = 0; round < 10 && listings > 0; round++) {
+        (void)sleep(3);
+        listings = count_listings(watch);
+    }
+    ck_assert_uint_eq(listings, 0);
+
+    struct node_metrics metrics;
+    node_get_metrics(node, &metrics); /* has the size of the write-ahead log */
+    ck_assert_uint_gt(count_listings(watch), 0);
+
+    ck_assert_int_eq(close(watch), 0);
+    node_stop(node, 5000);
+    free(db);
     free(dir);
 }
 END_TEST
@@ -692,5 +764,6 @@ Suite *suite_real(void)
                       three_nodes_replicate_over_loopback, an_empty_folder_under_an_old_id_is_refused,
                       a_node_catches_up_by_delta_and_by_full_install, options_change_under_load,
                       a_start_with_too_little_free_space_is_refused, a_call_that_applies_nothing_is_reported,
-                      the_thread_takes_the_jobs_of_a_slow_disk, a_loop_that_hangs_between_turns_stops_the_node);
+                      the_thread_takes_the_jobs_of_a_slow_disk, a_loop_that_hangs_between_turns_stops_the_node,
+                      no_thread_has_a_lower_priority, an_idle_node_does_not_list_its_tables);
 }
