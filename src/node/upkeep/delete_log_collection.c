@@ -112,19 +112,40 @@ static void search_forget(struct node_background_job *job)
     CONTAINER_OF(job, struct removed_front, job)->is_searching = false;
 }
 
-/* Starts the first search of a term. It may pass any number of tombstones, so it does not run on the loop. */
-static void start_search(struct group *group)
+static void read_state(struct node *node, slot_id slot, uint64_t unused)
 {
-    struct removed_front *front = &upkeep_of(group)->front;
-    if (front->is_searching)
-        return;
+    (void)unused;
+    enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
+    (void)err; /* this only fills the cache; make_plan reports the error */
+}
 
+/* Returns whether the loop can search the delete log in this term. If records stay below the floor, the first search may
+ * pass any number of tombstones, so this function starts it in the background. */
+static bool prepare_front(struct group *group)
+{
+    struct slot_upkeep *upkeep = upkeep_of(group);
+    struct removed_front *front = &upkeep->front;
+    if (front->term == group->term)
+        return true;
+    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, read_state, 0))
+        return false;
+
+    struct msg_slot_state state;
+    enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
+    if (err != OK || state.delete_log_count == state.above_floor_count) { /* make_plan reports the error */
+        front->term = group->term;
+        front->index = 0;
+        return true;
+    }
+
+    owed_set(&upkeep->delete_log, group->node->now_ms, "running"); /* a search that hangs becomes overdue */
     front->is_searching = true;
     front->slot = group->slot;
     front->search_term = group->term;
     front->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_CHECK, .run = search_run, .done = search_done, .forget = search_forget};
     background_submit(group->node, &front->job);
+    return false;
 }
 
 /* ---- the plan -------------------------------------------------------------------------------- */
@@ -339,11 +360,7 @@ void delete_log_second(struct group *group)
         upkeep->delete_log.blocked_by = NULL;
         return;
     }
-    if (upkeep->front.term != group->term) {
-        start_search(group);
-        return;
-    }
-    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS ||
+    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS || !prepare_front(group) ||
         !reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
         return;
 

@@ -521,6 +521,10 @@ START_TEST(the_loop_does_not_pass_removed_delete_records)
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
     ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
+    world_run(world, 60 * MINUTE_MS);
+    struct node_metrics metrics;
+    node_get_metrics(world_node(world, next), &metrics);
+    ck_assert_int_gt(metrics.overdue[NODE_WORK_DELETE_LOG].ms, 0);
     world->machines[next].is_background_stalled = false;
     world_run(world, MINUTE_MS);
     ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
