@@ -529,7 +529,7 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
 }
 
 /* CHUNK_BYTES of a segment. A run is a sequence of adjacent chunks in each of which an entry of a move begins. */
-struct chunk {
+struct segment_chunk {
     uint32_t entries;  /* entries of the move that begin in this chunk */
     struct bytes data; /* from the start of this chunk to the end of its run; empty if the run was not read */
 };
@@ -539,10 +539,10 @@ struct chunk {
 struct move {
     struct raftlog_batch batch;
     struct buf entry;
-    struct chunk *chunks; /* owned; all chunks of the oldest segment */
-    struct buf runs;      /* the data of the chunks */
-    uint64_t bytes;       /* bytes written so far */
-    bool is_full;         /* the disk has no space for more copies */
+    struct segment_chunk *chunks; /* owned; all chunks of the oldest segment */
+    struct buf runs;              /* the data of the chunks */
+    uint64_t bytes;               /* bytes written so far */
+    bool is_full;                 /* the disk has no space for more copies */
 };
 
 /* Parses the record at the start of bytes. Returns ERR_CORRUPT unless it is the valid entry `index` of slot
@@ -563,7 +563,7 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
 }
 
 /* Counts in `chunks` the entries that the slot has in the oldest segment. Returns how many chunks had none before. */
-static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct chunk *chunks)
+static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct segment_chunk *chunks)
 {
     size_t added = 0;
     for (uint64_t i = slot->base + 1, last = last_in_oldest(log, slot); i <= last; i++)
@@ -575,13 +575,13 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
 /* Reads the parts of the oldest segment that have entries of the slots from `first` to before `end`.
  *
  * A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a read of the
- * whole file if it has only a few. So this function reads each run of chunks at once, and skips the rest of the file. */
+ * whole file if it has only a few. So this function reads each run of chunks at once, and skips the rest. */
 static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struct move *move)
 {
     const struct segment *oldest = &log->segments[0];
     size_t count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used = 0;
     free(move->chunks);
-    struct chunk *chunks = move->chunks = alloc_array(count, sizeof(*chunks));
+    struct segment_chunk *chunks = move->chunks = alloc_array(count, sizeof(*chunks));
     for (uint32_t i = first; i < end; i++)
         used += count_in_chunks(log, &log->slots[i], chunks);
     if (used == 0)

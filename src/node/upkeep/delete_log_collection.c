@@ -119,8 +119,8 @@ static void read_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; make_plan reports the error */
 }
 
-/* Returns whether the loop can search the delete log in this term. If records stay below the floor, the first search may
- * pass any number of tombstones, so this function starts it in the background. */
+/* Returns whether the loop can search the delete log in this term. If records stay below the floor, the first search
+ * may pass any number of tombstones, so this function starts it in the background. */
 static bool prepare_front(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);

@@ -657,8 +657,8 @@ START_TEST(a_renewal_reads_each_file_once)
 }
 END_TEST
 
-/* A file of 4 MiB has removed entries of slot 1, and zeros in its second half. Between the removed entries are groups of
- * entries of slot 0: lone ones in the first round, and in the second one groups that reach across the end of a chunk. */
+/* A file of 4 MiB has removed entries of slot 1, and zeros in its second half. Between the removed entries are entries
+ * of slot 0: lone ones in the first round, and in the second one groups that reach across the end of a chunk. */
 START_TEST(a_renewal_reads_about_what_it_moves)
 {
     enum { GROUPS = 10, GAP_BYTES = 200000, ENTRY_BYTES = 1500, GROUP_READ_BYTES = 48 << 10 };
