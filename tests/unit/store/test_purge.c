@@ -177,11 +177,14 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     if (_i == 1)
         snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.manifest);
 
-    /* RocksDB may still be deleting files after the last flush, and then takes this one too. */
+    /* RocksDB may still be deleting files after the last flush, and then takes this one too. This loop needs the
+     * first answer of the store: the helper would wait until the table is gone again. */
+    const char *obstacle;
     do {
         ck_assert_int_eq(count_left(&f, &gone), 0);
         ck_assert_int_eq(link(kept, path), 0);
-    } while (strcmp(purge(&f, &of_slot), "nothing") == 0);
+        assert_ok(store_purge(f.store, &of_slot, &obstacle, &f.why));
+    } while (obstacle == NULL);
     unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_purge_done(&of_slot);
