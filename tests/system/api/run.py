@@ -1,9 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests a running daemon over HTTP. The arguments select tests by a part of their name."""
+import concurrent.futures
 import importlib
+import multiprocessing
 import sys
 
 from tests.lib import Daemon, Runner, check, tests_in
+from tests.lib.programs import die_with_parent
+
+from .lib import Client
+
+PROCESSES = 2
+FORK = multiprocessing.get_context("fork")
 
 # From simple to complex. The last module compares the replies of all others with the contract.
 MODULES = [
@@ -45,8 +53,40 @@ def test_exit_code_after_sigterm(daemon):
     daemon.stop_cleanly()
 
 
-if __name__ == "__main__":
+def tests_of(modules):
     tests = {}
-    for module in MODULES:
+    for module in modules:
         tests |= tests_in(vars(importlib.import_module(f"{__package__}.{module}")), module + ".")
-    sys.exit(Runner(sys.argv[1:], is_brief=True).run_all(tests | tests_in(globals()), Daemon).finish())
+    return tests
+
+
+def run_share(modules):
+    """Runs in a process of its own, with its own daemon. Returns the counts and the recorded replies."""
+    runner = Runner(is_brief=True).run_all(tests_of(modules), Daemon)
+    replies, Client.replies = Client.replies, []  # this process may get another share
+    return runner.counts, replies
+
+
+def run_in_shares(modules):
+    """The tests mostly wait, so several processes share them."""
+    shares = [modules[first::PROCESSES] for first in range(PROCESSES)]
+    with concurrent.futures.ProcessPoolExecutor(PROCESSES, initializer=die_with_parent, mp_context=FORK) as pool:
+        results = list(pool.map(run_share, shares))
+
+    runner = Runner(is_brief=True)
+    for counts, replies in results:
+        runner.counts.update(counts)
+        Client.replies += replies
+    return runner
+
+
+def main(words):
+    if words:
+        runner, left = Runner(words, is_brief=True), MODULES
+    else:
+        runner, left = run_in_shares(MODULES[:-1]), MODULES[-1:]
+    return runner.run_all(tests_of(left) | tests_in(globals()), Daemon).finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -345,7 +345,8 @@ def test_largest_message(_daemon):
     """A message of the largest size that the configuration allows is stored, sent to other nodes, exported and
     imported."""
     largest = 4 * 1024 * 1024
-    with Daemon("--http-max-message-bytes", str(largest)) as daemon:
+    # On a busy machine, these requests can take longer than the default limit.
+    with Daemon("--http-max-message-bytes", str(largest), "--http-request-timeout", "45s") as daemon:
         client, channel = Client(daemon), (255, "x" * 255)
         names = {"from_uid": "u" * 255, "client_msg_no": "n" * 128}
         payload = bytes(range(256)) * (largest // 256)
