@@ -181,7 +181,7 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER, "there is no terminal to ask on: use --yes to restore");
     fprintf(stderr, "Restore into '%s'? [y/N] ", arguments->data_dir);
     bool has_line = fgets(line, sizeof(line), terminal) != NULL;
-    if (terminal != stdin)
+    if (arguments->reads_input)
         (void)fclose(terminal);
     bool is_yes = has_line && (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0);
     return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");

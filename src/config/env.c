@@ -22,7 +22,7 @@ static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
     size_t at = strlen(ENV_PREFIX);
     memcpy(ret_name, ENV_PREFIX, at);
     for (; *key != '\0' && at + 1 < NAME_MAX_BYTES; key++)
-        ret_name[at++] = *key == '.' ? '_' : (char)toupper((unsigned char)*key);
+        ret_name[at++] = (char)(*key == '.' ? '_' : toupper((unsigned char)*key));
     ret_name[at] = '\0';
 }
 

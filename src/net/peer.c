@@ -364,8 +364,8 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member, 
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
     COUNT_SET(peer->incarnation, member->incarnation);
     take_boot(peer, member);
-    for (uint8_t i = 0; i < NET_OUTLETS; i++)
-        outlet_init(&peer->outlets[i], peer, i + 1);
+    for (int i = 0; i < NET_OUTLETS; i++)
+        outlet_init(&peer->outlets[i], peer, (uint8_t)(i + 1));
     return peer;
 }
 

@@ -113,7 +113,7 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
     bool is_short = word.len == 2 && word.data[0] == '-';
     for (size_t i = 0; i < count; i++)
         if ((is_long && is_name(flags[i].name, bytes_of(word.data + 2, word.len - 2))) ||
-            (is_short && word.data[1] == flags[i].letter))
+            (is_short && word.data[1] == (uint8_t)flags[i].letter))
             return &flags[i];
     return NULL;
 }

@@ -108,7 +108,7 @@ struct saved_keys {
 };
 
 /* Returns the text up to the next character `end`, without leading spaces, and moves *text past that character. */
-static struct bytes take_until(struct bytes *text, char end)
+static struct bytes take_until(struct bytes *text, uint8_t end)
 {
     size_t from = 0;
     while (from < text->len && text->data[from] == ' ')

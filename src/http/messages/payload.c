@@ -13,9 +13,9 @@ static const char *const names[] = {
 
 bool payload_encoding_parse(struct bytes name, uint8_t *ret)
 {
-    for (uint8_t i = 0; i < ARRAY_LEN(names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         if (bytes_is_equal(name, bytes_of_string(names[i]))) {
-            *ret = i;
+            *ret = (uint8_t)i;
             return true;
         }
     }
