@@ -3,7 +3,7 @@
 #
 #   V=1                       print the commands
 #   DEBUG=1                   build for a debugger (-O0)
-#   WERROR=1                  warnings are errors, as in `make test` and `make check`
+#   WERROR=1                  warnings are errors, as in `make test-all` and in CI
 #   JEMALLOC=0|1              link lethed with jemalloc (default: if it is installed)
 #   SANITIZE=address|thread|undefined|address,undefined
 #   FAILPOINTS=1              build for tests that break things: with failpoints (LETHE_FAIL=list shows them),

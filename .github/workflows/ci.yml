@@ -1,4 +1,5 @@
 # Each job creates a new Debian system on the runner, and tests there as an ordinary user (scripts/mk/platform.mk).
+# The longer tests are in nightly.yml.
 name: CI
 on: [push, pull_request]
 permissions:
@@ -10,10 +11,10 @@ jobs:
       matrix:
         suite: [bookworm, trixie]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test deb-lint"
+      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test test-all deb-lint"
   libraries:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

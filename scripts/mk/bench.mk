@@ -22,6 +22,13 @@ bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Red
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
 	$(Q)$(RUN_SUITE).bench.compare --quick $(ARGS)
 
+.PHONY: bench-cost bench-growth
+bench-cost: all ## measure CPU time and disk writes for each operation (ARGS=--against=FOLDER compares two builds)
+	$(Q)$(RUN_SUITE).bench.cost $(ARGS)
+
+bench-growth: all ## measure how the costs grow with messages, nodes, slots, channels and clients; writes docs/growth.md
+	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
+
 .PHONY: bench-prosody
 bench-prosody: all ## compare the storage module for Prosody with its own storage and its SQL module (ARGS=--messages=10000)
 	$(Q)$(RUN_SUITE).bench.prosody $(ARGS)
@@ -33,4 +40,24 @@ $(BUILD)/bin/bench-raft: $(BUILD)/tests/bench/raft.o $(BUILD)/tests/unit/raft/gr
 
 .PHONY: bench-raft
 bench-raft: $(BUILD)/bin/bench-raft ## measure the Raft core: entries/s, and cost of idle groups
-	$(Q)$<
+	$(Q)$< $(ARGS)
+
+# The figures mean nothing at these sizes, so the pages go to the build folder. Other systems are left out, except
+# where they are installed.
+BRIEF_PAGES = $(BUILD)/bench-check
+BRIEF_COMPARISON = --only lethe$(if $(wildcard /usr/lib/postgresql/*/bin/postgres),$(comma)postgresql) --output $(BRIEF_PAGES)/costs.md
+.PHONY: bench-check
+bench-check: ## run each benchmark with the smallest sizes, and fail if one is broken
+	$(Q)scripts/install-deps build test test-all
+	$(Q)rm -rf $(BRIEF_PAGES) && mkdir -p $(BRIEF_PAGES)
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) all" \
+	    --then "once: bench-raft ARGS='1 100'" \
+	    "once: bench-aged ARGS='--deleted 1000 --rounds 1'" \
+	    "once: bench-prosody ARGS='--messages 1000 --contacts 10'" \
+	    "once: bench-cost ARGS='--work put-1'" \
+	    "once: bench-quick ARGS='--seconds 1'" \
+	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
+	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \
+	    "once: bench-compare ARGS='--erasures --gb 0.02 --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
+	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
+	    "once: bench-limits ARGS='--scale 0.01'"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Cluster tests: running nodes with failures; checkers verify the whole history.
 #
-#   make cluster                      the tests of CI, about five minutes
+#   make cluster                      the tests of CI, about seven minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `python3 -m tests.cluster.run --list` shows all
 #   make soak                         all cluster tests, longer, with a mixed run of 25 minutes; then more random unit
 #                                     tests and simulated runs, and all mutants
@@ -30,7 +30,7 @@ $(BUILD)/tools/preload.so $(BUILD)/tools/year.so: tests/lib/tools/clock.c
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
 	    -fPIC -shared -o $@ $^ -ldl
 
-.PHONY: cluster soak cluster-checkers failpoints cluster-tools
+.PHONY: cluster cluster-run soak cluster-checkers failpoints cluster-tools
 cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/year.so next
 
 failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (LETHE_MUTANT=name), in $(BUILD)-failpoints
@@ -41,14 +41,19 @@ cluster-checkers: ## test the checkers of the cluster tests
 
 # Tests that run at the same time. Sanitized nodes need more CPU time.
 CLUSTER_JOBS ?= $(if $(SANITIZE),2,4)
+CLUSTER_CI = $(CLUSTER_RUN) --ci --jobs $(CLUSTER_JOBS)
 
 cluster: all failpoints cluster-tools cluster-checkers ## run the cluster tests of CI: crashes, network failures, damage (ONLY= SEED=)
-	$(Q)$(CLUSTER_RUN) --ci --jobs $(CLUSTER_JOBS)
+	$(Q)$(CLUSTER_CI)
+
+# For tests that need no failpoints, whose build takes a minute.
+cluster-run: all
+	$(Q)$(CLUSTER_CI)
 
 SOAK_STAGES := soak-cluster soak-random soak-address,undefined soak-thread
 .PHONY: $(SOAK_STAGES)
 soak: ## run all cluster tests, more random tests, all mutants, then the cluster tests of CI with sanitizers (HOURS= SEED=)
-	$(Q)scripts/install-deps build test clients
+	$(Q)scripts/install-deps build test test-all clients
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs failpoints cluster-tools
@@ -64,11 +69,11 @@ soak-random:
 	@echo "soak 2 of 4: random tests and all mutants"
 	$(Q)seed=$(if $(CLUSTER_SEED),$(SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))); \
 	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
-	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" CK_TIMEOUT_MULTIPLIER=10 MAKE="$(MAKE)" scripts/run-tests mutants \
+	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(RUN_STEPS) mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" generated-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
 	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
-	    --nice "sim SEED=$$seed N=4000" "sim-rocks SEED=$$seed N=200" \
-	    --nice "unit ROUNDS=3" "$(ASAN) scenario" "$(ASAN) sim SEED=$$seed N=400"
+	    -- "nice: sim SEED=$$seed N=4000" "nice: sim-rocks SEED=$$seed N=200" \
+	    -- "nice: unit ROUNDS=3" "nice: $(ASAN) scenario" "nice: $(ASAN) sim SEED=$$seed N=400"
 
 soak-address,undefined soak-thread: soak-%:
 	@echo "soak $(if $(filter thread,$*),4,3) of 4: the cluster tests of CI with -fsanitize=$*"

@@ -10,11 +10,11 @@ Build and install
   make install      install below /usr/local; undo: make uninstall
   make release      build all files of a release; parts: make deb, make docker
 Change it
-  make check        two minutes: lint, unit tests, scenarios, a short simulation
   make format       format all source code; check it: make lint
   make reference    generate the pages for options, lethectl and metrics
 Test it (tests/README.md)
-  make test         install the tools, and run the tests of CI
+  make test         five minutes: unit tests, scenarios, the API, the clients, the requirements
+  make test-all     a quarter of an hour: all other tests of CI, with more tools
   make unit         one kind of tests; also: make scenario, make sim, make cluster,
                     make api-check, make fuzz, make mutants
   make soak         more tests, with new seeds, for an hour and a half

@@ -1,9 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 # Static checks. Some read objects and programs, so everything is built first.
-.PHONY: lint format
+.PHONY: lint tidy format
 
 lint: all ## check includes, format, headers, links and scripts
 	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD)
+
+# .clang-tidy has the checks.
+TIDY_FILES = $(shell find src cmd -name '*.c' | sort)
+TIDY_FLAGS = $(filter-out -MMD -MP $(WARN),$(call flags_with,-DLETHE_TEST_ASSERTIONS=1))
+tidy: $(PLAIN)/gen/openapi_json.h $(PLAIN)/gen/ui_files.h ## look for bugs in src and cmd with clang-tidy (TIDY_FILES=)
+	$(Q)scripts/install-deps build tidy
+	$(Q)printf '%s\n' $(TIDY_FILES) | xargs -P $(JOBS) -I {} \
+	    clang-tidy-19 --quiet {} -- -fno-caret-diagnostics $(TIDY_FLAGS)
+	@echo "tidy: nothing found in $(words $(TIDY_FILES)) files"
 
 format: ## format all source code
 	$(Q)scripts/lint/check-format --fix

@@ -1,14 +1,15 @@
-# Tests on other systems than this one. Both targets work in a new Debian system, and need root or sudo.
+# Tests on other systems than this one.
+# platform-check and arm64-check work in a new Debian system, and need root or sudo.
 #
 #   make platform-check SUITE=bookworm             Debian 12 instead of 13
-#   make platform-check GOALS="demo test"          all tests
+#   make platform-check GOALS="demo test test-all" all tests of CI
 #   make platform-check KEEP=folder                keep the system, and use it again
 SUITE ?= trixie
 GOALS ?= demo test-libraries
 # Right after the demo, the system has only what a reader of the README has.
 PLATFORM_GOALS = $(patsubst demo,demo readme-check,$(GOALS))
 
-.PHONY: platform-check arm64-check test-libraries
+.PHONY: platform-check arm64-check test-libraries clang-check
 platform-check: ## run the demo, the README and the tests that depend on libraries in a new Debian 13, as an ordinary user (SUITE= GOALS=)
 	$(Q)scripts/platform-check $(SUITE) 'for goal in $(PLATFORM_GOALS); do make -s WERROR=1 $$goal; done'
 
@@ -18,13 +19,17 @@ arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests
 	    export CK_TIMEOUT_MULTIPLIER=10 ROUNDS=0.05; \
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
-# What another version of RocksDB, libmicrohttpd, SQLite or the compilers can break.
-LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,lost_wal,erasure,access,examples
+# What another version of RocksDB or libmicrohttpd can break. It is short, because it follows all other tests in CI.
+LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access
+LIBRARY_API_TESTS := test_http test_bad_input test_connections test_overload test_access
 test-libraries:
-	$(Q)scripts/install-deps build test fuzz
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) all cluster-tools $(BUILD)/unit/store $(BUILD)/unit/http
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) failpoints
-	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests "cluster ONLY=$(LIBRARY_CLUSTER_TESTS)" \
-	    -- formats-check api-check proxy-check prosody-check "fuzz-live LIVE_SECONDS=3" fuzz-api-run \
-	    "requirements-check T=names" \
-	    --nice "unit T=store" "unit T=http" "CC=clang BUILD=$(BUILD)-clang -j$(JOBS) demo-check"
+	$(Q)scripts/install-deps build test
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs $(BUILD)/tools/edit-rows" \
+	    --then "cluster-run ONLY=$(LIBRARY_CLUSTER_TESTS)" \
+	    -- "api-check T='$(LIBRARY_API_TESTS)'" \
+	    -- formats-check "requirements-check T=names" \
+	    -- "build: -j$(JOBS) $(BUILD)/unit/store $(BUILD)/unit/http" "unit T=store ROUNDS=0.2" "unit T=http ROUNDS=0.2"
+
+clang-check: ## build with clang, and run the demo
+	$(Q)scripts/install-deps build fuzz
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) CC=clang WERROR=1 BUILD=$(BUILD)-clang demo-check

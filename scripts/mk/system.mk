@@ -8,8 +8,8 @@ api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml
 generated-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
 	$(Q)$(RUN_SUITE).system.clients.generated
 
-clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name FULL=1)
-	$(Q)FULL=$(FULL) $(RUN_SUITE).system.clients.run $(T)
+clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name PLACES=fork,node FULL=1)
+	$(Q)FULL=$(FULL) PLACES=$(PLACES) $(RUN_SUITE).system.clients.run $(T)
 
 .PHONY: requirements-check
 requirements-check: $(BUILD)/bin/lethed $(BUILD)/tools/preload.so ## test what docs/requirements.md requires (T=name)

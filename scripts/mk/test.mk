@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # What CI runs, as steps that are counted; see scripts/run-tests.
+
 # The sanitizers' folders are named here: with BUILD= on make's own command line those steps would
 # else find the plain objects up to date, and check nothing.
 ASAN := SANITIZE=address,undefined BUILD=$(BUILD)-address-undefined
@@ -15,37 +16,44 @@ THREADED_SUITES := store/threads msg/threads node/real \
 export SERVERS ?= $(CURDIR)/build/servers
 export PATH := $(PATH):/usr/sbin:/sbin:$(SERVERS)/usr/bin:$(SERVERS)/usr/sbin
 
-check test: export WERROR ?= 1
+# A warning of a newer compiler must not stop a newcomer, so `make test` only shows it. CI sets WERROR=1 for both.
+test-all: export WERROR ?= 1
 
-.PHONY: check test unit-threads
-check: ## two minutes: lint, unit, scenario, a short simulation
-	$(Q)MAKE="$(MAKE)" scripts/run-tests lint "unit -j$(JOBS)" "scenario" "sim N=50"
+# The steps share the machine with each other, and perhaps with other programs. Only a test that hangs needs this long.
+RUN_STEPS = CK_TIMEOUT_MULTIPLIER=10 BUILD=$(BUILD) MAKE="$(MAKE)" scripts/run-tests
 
-# Built first, because several steps use it.
-.PHONY: test-programs sanitized-programs threaded-programs
-sanitized-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) fuzz-programs fuzz-api-programs \
-                    $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
-threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
-test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addprefix $(BUILD)/sim/,scenario sim-core sim-node)
-# No test runs these. They are built so that a change cannot break them unnoticed.
+.PHONY: test test-all unit-threads
+.PHONY: system-programs unit-programs test-programs sanitized-programs threaded-programs
+SIM_PROGRAMS := $(addprefix $(BUILD)/sim/,scenario sim-core sim-node sim-founding)
+system-programs: all $(BUILD)/tools/preload.so
+unit-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) $(BUILD)/sim/scenario
+test-programs: system-programs unit-programs cluster-tools man $(SIM_PROGRAMS)
+# Only the benchmarks run these. They are built so that a change cannot break them unnoticed.
 test-programs: $(BUILD)/bin/peer-bench $(BUILD)/bin/bench-raft
+sanitized-programs: unit-programs fuzz-programs fuzz-api-programs $(SIM_PROGRAMS)
+threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 
-# The numbers are small, because more of the same finds little: `make soak` runs more. The unit tests run with
-# sanitizers only; `make check` runs them without. They share the machine with the cluster tests, so they get more time.
-test: ## install the tools, and run the tests of CI; the last line is "N passed, N failed" (THEN= more targets)
+# The tests with running nodes mostly wait. So they begin first, and the unit tests are compiled meanwhile.
+test: ## five minutes: install what is missing, build, and test units, scenarios, the API, the clients and the requirements
 	$(Q)scripts/install-deps build test
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) mutant-programs
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(ASAN) sanitized-programs
-	$(Q)$(MAKE) --no-print-directory -j$(JOBS) $(TSAN) threaded-programs
-	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \
-	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" prosody-check \
-	    -- alerts-check ui-check assistant-check clients-check readme-check demo-check chat-check fuzz-api \
-	    -- ops-check proxy-check files-check man-check formats-check install-check valgrind \
-	    -- guide-check "fuzz-live LIVE_SECONDS=6" api-check requirements-check \
-	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
-	    --nice mutants-quick lint scenario "$(ASAN) sim N=20" "sim N=300" "sim-rocks N=20" \
-	    --then $(THEN)
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
+	    --then api-check \
+	    -- requirements-check "clients-check PLACES=fork,loops,cancels,node" \
+	    -- "build: -j$(JOBS) unit-programs" "unit ROUNDS=0.2" scenario
+
+# The first four groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a
+# sanitizer belongs to one group. The numbers are small, because more of the same finds little: `make soak` runs more.
+test-all: ## a quarter of an hour: install more tools, and run the tests of CI that `make test` leaves out
+	$(Q)scripts/install-deps build test test-all
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) mutant-programs" \
+	    --then cluster \
+	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
+	    -- ops-check proxy-check files-check man-check \
+	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check install-check valgrind \
+	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
+	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
+	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \
+	       "nice: lint" "nice: sim N=300" "nice: sim-rocks N=20"
 
 unit-threads: threaded-programs
 	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)
@@ -53,15 +61,18 @@ unit-threads: threaded-programs
 	    T=$$suite TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(BUILD)/unit/$${suite%/*} || exit 1; \
 	done
 
-COVERED_MODULES := raft wire msg
+# The counters are atomic, because threads would else lose counts, from which gcov derives those of other lines. A
+# process that is killed writes no counters.
+COVERAGE := $(BUILD)-coverage
+COVERED_STEPS = unit scenario sim api-check requirements-check ops-check formats-check
 .PHONY: coverage
-coverage: ## list lines of raft, wire and msg that their tests do not reach
-	$(Q)$(MAKE) --no-print-directory CFLAGS=--coverage BUILD=$(BUILD)-coverage \
-	    $(COVERED_MODULES:%=$(BUILD)-coverage/unit/%) $(BUILD)-coverage/sim/scenario \
-	    $(BUILD)-coverage/sim/sim-core $(BUILD)-coverage/sim/sim-node
-	$(Q)find $(BUILD)-coverage -name '*.gcda' -delete
-	$(Q)set -e; for module in $(COVERED_MODULES); do CK_DEFAULT_TIMEOUT=300 $(BUILD)-coverage/unit/$$module; done
-	$(Q)$(BUILD)-coverage/sim/scenario $(SCENARIOS)
-	$(Q)$(BUILD)-coverage/sim/sim-core --seed $(SEED) --count $(N) --out $(BUILD)/found
-	$(Q)$(BUILD)-coverage/sim/sim-node --seed $(SEED) --count $(N) --out $(BUILD)/found
-	$(Q)$(PYTHON) scripts/coverage $(BUILD)-coverage $(COVERED_MODULES)
+coverage: ## measure which lines of src and cmd the tests reach (COVERED_STEPS= targets); details in $(BUILD)-coverage/report
+	$(Q)scripts/install-deps build test test-all coverage
+	$(Q)[ ! -d $(COVERAGE) ] || find $(COVERAGE) -name '*.gcda' -delete
+	$(Q)DEBUG=1 TEST_FLAGS='--coverage -fprofile-update=atomic' LDFLAGS=--coverage \
+	    $(RUN_STEPS) "build: BUILD=$(COVERAGE) -j$(JOBS) all" \
+	    $(foreach step,$(COVERED_STEPS),"BUILD=$(COVERAGE) -j$(JOBS) $(step)")
+	$(Q)mkdir -p $(COVERAGE)/report
+	$(Q)gcovr -j $(JOBS) --root . --filter src/ --filter cmd/ --json-summary $(COVERAGE)/report/summary.json \
+	    --html-details $(COVERAGE)/report/index.html $(COVERAGE)/src $(COVERAGE)/cmd
+	$(Q)jq --raw-output --from-file scripts/tools/coverage-by-module.jq $(COVERAGE)/report/summary.json

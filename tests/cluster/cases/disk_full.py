@@ -10,7 +10,7 @@ from tests.lib import faults
 from tests.lib.context import expect, seconds_until, wait_until
 
 TITLE = "a single node with a full disk"
-CI_SECONDS = 0
+CI_SECONDS = 8
 SECONDS = 60
 MIB = 1 << 20
 STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB", "ballast_bytes": "24MiB"}

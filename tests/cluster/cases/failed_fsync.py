@@ -11,7 +11,7 @@ from tests.lib import faults
 from tests.lib.context import expect, wait_until
 
 TITLE = "a failed fsync stops the node without a false reply"
-CI_SECONDS = 0
+CI_SECONDS = 5
 SECONDS = 60
 EXIT_FATAL = 70
 SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}

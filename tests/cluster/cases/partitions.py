@@ -9,7 +9,7 @@ from tests.lib.context import expect, seconds_until
 from tests.lib.history import slot_of
 
 TITLE = "partitions of three nodes, also in one direction only"
-CI_SECONDS = 0
+CI_SECONDS = 30
 SECONDS = 180
 BALANCES = True
 ELECTIONS_BOUND_S = 10

@@ -16,7 +16,7 @@ from tests.lib.members import add, ask, insist, make_joiner, wait_done
 from tests.lib.rescue import lethed
 
 TITLE = "rolling upgrade and downgrade; unknown commands stop a node"
-CI_SECONDS = 0
+CI_SECONDS = 30
 SECONDS = 60
 BALANCES = True
 NEWER = os.path.join(BUILD, "tools", "newer")

@@ -53,7 +53,7 @@ SAMPLE = {
 
 def need_python():
     if run([CLIENT_PYTHON, "-c", "import cryptography"], may_fail=True)[0]:
-        raise Skip("no httpx or no cryptography: scripts/install-deps test")
+        raise Skip("no httpx or no cryptography: scripts/install-deps test test-all")
 
 
 @contextlib.contextmanager

@@ -2,7 +2,8 @@
 """Tests the clients of api/clients against three nodes. A client that lacks a tool is skipped.
 
 The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`.
-FULL=1 adds the packages, the types of Python, two more places, and more forks, kills and pauses."""
+PLACES selects where the clients run, as in PLACES=fork,node. FULL=1 adds the packages, the types of Python, the place
+`plain`, whose code the others run too, and more forks, kills and pauses."""
 import concurrent.futures
 import contextlib
 import os
@@ -14,6 +15,9 @@ from tests.lib.programs import CLIENT_PYTHON
 
 from . import contract, packages, suite
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver
+
+PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
+TYPESCRIPT_PLACES = ["node", "chromium"]
 
 
 def python_hosts(nodes):
@@ -42,24 +46,28 @@ def for_each(test, nodes, drivers):
 
 
 def find_places(runner):
-    """Returns the names of the drivers that can run here."""
-    places = []
-    if run([CLIENT_PYTHON, "-c", ""], may_fail=True)[0] == 0:
-        places += ["plain", "fork", "loops", "cancels"]
-    else:
-        runner.skip("Python", "no httpx: scripts/install-deps")
-    if not (shutil.which("tsc") and shutil.which("node")):
-        runner.skip("TypeScript", "no tsc or no node: scripts/install-deps")
-    elif runner.run("TypeScript compiles", packages.compile_typescript):
-        places.append("node")
-        if all(map(shutil.which, ("chromium", "chromedriver", "esbuild"))):
-            places.append("chromium")
-        else:
-            runner.skip("TypeScript in Chromium", "no browser or no esbuild: scripts/install-deps test ui")
-    if not IS_FULL:  # these run the same code as another place
-        repeated = {"plain", "node"} if "chromium" in places else {"plain"}
-        places = [name for name in places if name not in repeated]
-    return places
+    """Returns the names of the drivers that are wanted, and can run here."""
+    places = os.environ.get("PLACES", "").split(",")
+    if places == [""]:
+        places = [name for name in PYTHON_PLACES + TYPESCRIPT_PLACES if IS_FULL or name != "plain"]
+    if unknown := set(places) - {*PYTHON_PLACES, *TYPESCRIPT_PLACES}:
+        sys.exit(f"run.py: no such place: {', '.join(unknown)}")
+
+    python = [name for name in places if name in PYTHON_PLACES]
+    if python and run([CLIENT_PYTHON, "-c", ""], may_fail=True)[0] != 0:
+        runner.skip("Python", "no httpx: scripts/install-deps test")
+        python = []
+
+    typescript = [name for name in places if name in TYPESCRIPT_PLACES]
+    if "chromium" in typescript and not all(map(shutil.which, ("chromium", "chromedriver", "esbuild"))):
+        runner.skip("TypeScript in Chromium", "no browser or no esbuild: scripts/install-deps test-all ui")
+        typescript.remove("chromium")
+    if typescript and not (shutil.which("tsc") and shutil.which("node")):
+        runner.skip("TypeScript", "no tsc or no node: scripts/install-deps test")
+        typescript = []
+    if typescript and not runner.run("TypeScript compiles", packages.compile_typescript):
+        typescript = []
+    return python + typescript
 
 
 def tests_of(nodes, drivers):

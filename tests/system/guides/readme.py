@@ -21,7 +21,7 @@ RUN_HERE = {"make run", "make assistant", "make chat"}
 # {command: (the file that runs it, a pattern for the place)}
 RUN_ELSEWHERE = {
     "make demo": ("scripts/mk/platform.mk", r"GOALS \?= demo "),
-    "make test": (".ci/run", r"exec make test "),
+    "make test": (".ci/run", r'"make test" '),
     "make prosody-check": ("scripts/mk/test.mk", r" prosody-check "),
     DOCKER_COMMAND: ("tests/system/docker/run.py", r"\{DOCKER_COMMAND\}"),
 }

@@ -51,7 +51,7 @@ TIME_SCALE = 15
 
 
 def promtool(*words):
-    check(shutil.which("promtool"), "no promtool: scripts/install-deps test")
+    check(shutil.which("promtool"), "no promtool: scripts/install-deps test-all")
     run(["promtool", *words], 600)
 
 

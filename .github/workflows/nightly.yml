@@ -1,0 +1,60 @@
+# The tests that are too long for each change. A developer runs a job with its command, after `scripts/install-deps`
+# with its groups. `make lint` fails if a test is neither here nor in CI.
+name: Nightly
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  nightly:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          # As root and with a browser, so this runs what ci.yml skips.
+          - { command: make test test-all, groups: ui }
+          # All cluster tests in full, all mutants, more seeds, and running nodes with sanitizers.
+          - { command: make soak, groups: ui go }
+          # Five minutes for each fuzzer.
+          - { command: make fuzz SECONDS=300, groups: fuzz }
+          - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }
+          # The image, Compose and Kubernetes.
+          - { command: make docker-check LETHE_NO_SKIP=1, groups: test test-all docker go }
+          # The packages for both versions of Debian, the image and the packages of the clients.
+          - { command: make release, groups: test }
+          - { command: make bench-check, groups: bench }
+          - { command: make coverage }
+          - { command: make tidy clang-check }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    steps:
+      - uses: actions/checkout@v4
+      # Tests of disks and networks need privileges. Tests of packages start containers beside this one, so it has the
+      # engine, the network and the paths of the runner.
+      - name: Run in Debian 13
+        run: >
+          docker run --rm --init --privileged --network host --workdir "$PWD" --env WERROR=1 --env GOTOOLCHAIN=auto
+          --volume "$PWD:$PWD" --volume /tmp:/tmp --volume /dev:/dev --volume /var/run/docker.sock:/var/run/docker.sock
+          debian:trixie sh -ec '
+          apt-get -q update;
+          apt-get -q -y install --no-install-recommends git docker-cli docker-buildx;
+          git config --global safe.directory "$PWD";
+          scripts/install-deps build ${{ matrix.groups }};
+          ${{ matrix.command }}'
+      - name: Let the runner read the results
+        if: always()
+        run: sudo chown -R "$USER" .
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results-${{ strategy.job-index }}
+          if-no-files-found: ignore
+          path: |
+            build/test-logs
+            build*/cluster
+            build*/found
+            build/fuzz/crash-*
+            build-coverage/report
