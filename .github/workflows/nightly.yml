@@ -16,6 +16,7 @@ jobs:
         include:
           # As root and with a browser, so this runs what ci.yml skips.
           - { command: make test test-all, groups: ui }
+          - { command: make year, groups: test test-all }
           # All cluster tests in full, all mutants, more seeds, and running nodes with sanitizers.
           - { command: make soak, groups: ui go }
           # Five minutes for each fuzzer.
@@ -55,6 +56,7 @@ jobs:
           path: |
             build/test-logs
             build*/cluster
+            build/year
             build*/found
             build/fuzz/crash-*
             build-coverage/report

@@ -3,9 +3,9 @@
 #
 #   make cluster                      the tests of CI, about seven minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `python3 -m tests.cluster.run --list` shows all
-#   make soak                         all cluster tests, longer, with a mixed run of 25 minutes; then more random unit
-#                                     tests and simulated runs, and all mutants
-#   make soak HOURS=8                 half of the time the mixed run, then the others
+#   make soak                         all cluster tests, longer; then more random unit tests and simulated runs,
+#                                     and all mutants
+#   make soak HOURS=8                 the same, and the cluster tests repeat for this time
 #   LETHE_NO_SKIP=1 make cluster      treat skipped tests (no strace, no root) as failures
 ONLY ?=
 CLUSTER_SEED = $(if $(filter command% environment%,$(origin SEED)),--seed $(SEED))

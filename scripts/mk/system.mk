@@ -16,7 +16,7 @@ requirements-check: $(BUILD)/bin/lethed $(BUILD)/tools/preload.so ## test what d
 	$(Q)$(RUN_SUITE).system.requirements.run $(T)
 
 .PHONY: year
-year: all cluster-tools ## live a year of a cluster with everything on, in about 25 minutes (SEED= DAYS=)
+year: all cluster-tools ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)
 	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
 
 .PHONY: files-check

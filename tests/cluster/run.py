@@ -55,8 +55,8 @@ def run_in_context(test, options, seconds):
         context.close(kept)
 
 
-def run_one(runner, test, options, seconds=None):
-    seconds = seconds or options.seconds or (options.ci and test.CI_SECONDS) or test.SECONDS
+def run_one(runner, test, options):
+    seconds = options.seconds or (options.ci and test.CI_SECONDS) or test.SECONDS
     runner.run(f"{name_of(test)}: {test.TITLE}", run_in_context, test, options, seconds)
 
 
@@ -79,10 +79,7 @@ def parse_options():
         dest="total",
         type=float,
         default=None,
-        help=(
-            "run for this many seconds: the test drift (half of the time, if there are others), then the others"
-            " repeatedly"
-        ),
+        help="run the tests repeatedly for this many seconds",
     )
     parser.add_argument("--tail", type=int, default=25, help="lines of each node log to print after a failure")
     return parser.parse_args()
@@ -100,17 +97,12 @@ def choose(found, options):
 
 
 def run_for(runner, tests_chosen, options):
-    """Runs tests for options.total seconds: half of the time the test 'drift', then the others in random order,
-    repeatedly with new seeds. Prints the names of tests that were not run."""
+    """Runs tests for options.total seconds: in random order, repeatedly with new seeds. Prints the names of tests that
+    were not run."""
     end = time.monotonic() + options.total
-    long_life = [test for test in tests_chosen if name_of(test) == "drift"]
-    others = [test for test in tests_chosen if name_of(test) != "drift"]
-    for test in long_life:
-        share = options.total / 2 if others else options.total
-        run_one(runner, test, options, share)
     is_first = True
-    while others and (is_first or time.monotonic() < end):
-        lap = random.Random(options.seed).sample(others, len(others))
+    while is_first or time.monotonic() < end:
+        lap = random.Random(options.seed).sample(tests_chosen, len(tests_chosen))
         while lap and time.monotonic() < end:
             run_one(runner, lap.pop(), options)
         if is_first and lap:

@@ -43,9 +43,9 @@ def check_reference(readme, methods):
     equal([name for name in methods if f"`{name}(" not in readme], [], "methods that the README lacks")
 
 
-def compile_typescript():
-    run(["tsc", "-p", os.path.join(CLIENTS, "typescript"), "--outDir", COMPILED], 120)
-    with open(os.path.join(COMPILED, "package.json"), "w", encoding="utf-8") as file:
+def compile_typescript(folder=COMPILED):
+    run(["tsc", "-p", os.path.join(CLIENTS, "typescript"), "--outDir", folder], 120)
+    with open(os.path.join(folder, "package.json"), "w", encoding="utf-8") as file:
         file.write('{"type": "module"}\n')
 
 

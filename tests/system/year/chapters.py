@@ -3,7 +3,7 @@
 import os
 import ssl
 
-from tests.lib import PATIENCE, check, equal, wait_until
+from tests.lib import BUILD, NEXT, PATIENCE, check, equal, wait_until
 from tests.lib.guides import blocks_of
 
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
@@ -129,7 +129,7 @@ def lose_a_volume(life):
 def upgrade(life):
     site = life.site
     level = site.nodes[0].insist("GET", "/v1/cluster", expect=200).json["feature_level"]
-    site.put_package("new")
+    site.put_package("new", NEXT, os.path.join(BUILD, "next", "bin", "lethectl"))
     with site.guide("upgrade.md") as step:
         with life.day("a rolling upgrade"):
             step(0)

@@ -134,7 +134,7 @@ class Site:
             return file.read()
 
     # ---- packages and credentials ----------------------------------------------------------------
-    def put_package(self, version, lethed=NEXT, lethectl=os.path.join(os.path.dirname(NEXT), "lethectl")):
+    def put_package(self, version, lethed, lethectl):
         """Copies a package to each machine, in place of the old file."""
         programs = os.path.join(self.folder, "package-" + version)
         os.mkdir(programs)

@@ -353,18 +353,18 @@ def main():
         except Skip as reason:
             runner.skip(name, reason)
             return runner.finish()
-        compile_typescript()
         start_again_in(tempfile.mkdtemp(prefix="lethe-year-"))
 
     folder = os.path.dirname(os.environ["PRELOAD_CLOCK"])
-    runner.run_all(tests_in(vars(test_checks), "year: "), contextlib.nullcontext)
     print(f"     {name}", flush=True)
     try:
+        compile_typescript(os.path.join(folder, "client"))
         life = Life(folder, options.seed, options.days)
         runner.run(name, live, life)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
+    runner.run_all(tests_in(vars(test_checks), "year: "), contextlib.nullcontext)
     for expectation in life.held - set(life.skipped):
         runner.run(f"year: {expectation}", lambda: None)
     for expectation, reason in life.skipped.items():

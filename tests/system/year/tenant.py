@@ -15,7 +15,7 @@ import time
 from tests.lib import PATIENCE, Failure, check, equal, wait_until
 from tests.lib.checks import Timeout
 from tests.lib.programs import CLIENT_PYTHON
-from tests.system.clients.drivers import COMPILED, ProcessDriver, typescript_options
+from tests.system.clients.drivers import ProcessDriver, typescript_options
 
 from .model import DAY, HOUR, LIMIT_S, Message, Room
 
@@ -85,7 +85,7 @@ class Tenant:
         os.mkdir(self.folder)
         words = [CLIENT_PYTHON, os.path.join(HERE, "app.py"), self.folder]
         if language == "node":
-            words = ["node", os.path.join(HERE, "app.mjs"), self.folder, os.path.join(COMPILED, "index.js")]
+            words = ["node", os.path.join(HERE, "app.mjs"), self.folder, os.path.join(life.folder, "client", "index.js")]
         self.words, self.language, self.app = words, language, None
 
         self.chats = [self.new_room(f"chat-{number}", max_age=MAX_AGE) for number in range(3)]
