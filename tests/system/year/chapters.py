@@ -150,11 +150,18 @@ def restore(life):
         pass
     for tenant in life.tenants:
         tenant.do_erase_user()
+        for room in tenant.directs.values():
+            tenant.await_expiry(room)
 
     life.record("restore")
     life.cron.run_frequent()
     life.site.follow("restore.md")
     life.save_keys()
+
+    # A restore may have lost the last messages of a room, so no room counts as idle before it.
+    for tenant in life.tenants:
+        for room in tenant.directs.values():
+            tenant.restart_idle_time(room)
 
 
 def grow_to_five_and_back(life):

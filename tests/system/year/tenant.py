@@ -212,9 +212,12 @@ class Tenant:
         """A user writes into her own room. The rule for idle rooms counts from its last message."""
         user = self.any_user()
         room = self.directs[user]
-        if not room.is_held:
-            self.await_expiry(room)  # or else this batch could save them
+        self.await_expiry(room)  # or else this batch could save them
         self.fill(room, self.random.randint(2, 6), user)
+        self.restart_idle_time(room)
+
+    @staticmethod
+    def restart_idle_time(room):
         for message in room.messages.values():
             message.due = time.time() + MAX_IDLE
 
