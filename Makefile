@@ -128,7 +128,7 @@ HARDEN = $(call once,HARDEN,$(call accepted,-D_FORTIFY_SOURCE=2 -fstack-protecto
              -fcf-protection=full -mbranch-protection=standard) -fPIE)
 PLAIN_FLAGS = $(OPTIMIZE) $(HARDEN)
 BUILD_FLAGS = $(PLAIN_FLAGS)
-LINK_FLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack,--as-needed
+LINK_FLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack,--as-needed,--build-id
 ifneq ($(SANITIZE),)
 # Reports need no more than line numbers.
 BUILD_FLAGS := -O1 -g1 -fno-omit-frame-pointer -fsanitize=$(SANITIZE) -fno-sanitize-recover=all

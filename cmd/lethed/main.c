@@ -7,6 +7,7 @@
 #include "node/node.h"
 #include "reload.h"
 #include "setup.h"
+#include "sys/crash.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
 #include "sys/process.h"
@@ -43,6 +44,14 @@ static void limit_allocator(void)
                                         mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
     if (!is_set)
         fprintf(stderr, "lethed: the allocator may keep freed memory\n");
+}
+
+/* Replaces the function that assert() calls in the C library. That one writes a line that is not in the format of the
+ * log, and never aborts if stderr blocks. */
+void __assert_fail(const char *condition, const char *file, unsigned line, const char *function)
+{
+    (void)function; /* the stack shows it */
+    crash_on_assertion(condition, file, line);
 }
 
 /* ---- printing ---------------------------------------------------------------------------------- */
@@ -226,6 +235,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_CONFIG;
     }
+    (void)crash_install("lethed", LETHE_VERSION); /* a sanitizer keeps its own reports */
     (void)umask(077); /* the data files contain message payloads, so only this user may read them */
     failpoint_start();
     limit_allocator();

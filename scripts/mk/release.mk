@@ -43,7 +43,7 @@ release: ## build and test the source archive, the packages, the image and the c
 	$(Q)set -e; for suite in bookworm trixie; do \
 	    scripts/base-image lethe-base:$$suite; \
 	    docker build --target build --build-arg BASE=lethe-base:$$suite -t lethe-build:$$suite $(RELEASE_TREE); \
-	    docker run --rm lethe-build:$$suite sh -c 'cd build/deb && tar -c lethe_*.deb' | tar -x -C $(RELEASE); \
+	    docker run --rm lethe-build:$$suite sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE); \
 	done
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie TAG=lethe:$(VERSION) REVISION=$(REVISION) docker
 	$(Q)docker save --output $(RELEASE_IMAGE) lethe:$(VERSION) && gzip -n $(RELEASE_IMAGE)

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -47,19 +48,47 @@ uint64_t clock_wall_ms(void)
     return read_ns(CLOCK_REALTIME) / 1000000;
 }
 
+/* Writes the last `count` decimal digits of number. */
+static void put_digits(char *text, int count, uint64_t number)
+{
+    for (int i = count - 1; i >= 0; i--, number /= 10)
+        text[i] = (char)('0' + number % 10);
+}
+
+static uint64_t days_of_year(uint64_t year)
+{
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    return is_leap ? 366 : 365;
+}
+
+/* month: 0 to 11 */
+static uint64_t days_of_month(uint64_t year, uint64_t month)
+{
+    static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    return days[month] + (month == 1 && days_of_year(year) == 366);
+}
+
+/* The report of a crash calls this in a signal handler, so it cannot use gmtime_r, which takes a lock. */
 void clock_format(uint64_t wall_ms, char ret_text[CLOCK_TEXT_SIZE])
 {
     /* The last millisecond of year 9999: RFC 3339 has four digits for the year. */
     const uint64_t last_ms = 253402300799999u;
     if (wall_ms > last_ms)
         wall_ms = last_ms;
-    time_t seconds = (time_t)(wall_ms / 1000);
-    struct tm parts;
-    const struct tm *done = gmtime_r(&seconds, &parts);
-    assert(done != NULL);
-    char text[CLOCK_TEXT_SIZE];
-    size_t len = strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &parts);
-    assert(len == 19);
-    snprintf(text + len, sizeof(text) - len, ".%03uZ", (unsigned)(wall_ms % 1000));
-    memcpy(ret_text, text, sizeof(text));
+
+    uint64_t seconds = wall_ms / 1000, days = seconds / (24 * 3600), year = 1970, month = 0;
+    while (days >= days_of_year(year))
+        days -= days_of_year(year++);
+    while (days >= days_of_month(year, month))
+        days -= days_of_month(year, month++);
+
+    static const char form[CLOCK_TEXT_SIZE] = "YYYY-MM-DDThh:mm:ss.fffZ";
+    memcpy(ret_text, form, sizeof(form));
+    put_digits(ret_text, 4, year);
+    put_digits(ret_text + 5, 2, month + 1);
+    put_digits(ret_text + 8, 2, days + 1);
+    put_digits(ret_text + 11, 2, seconds / 3600 % 24);
+    put_digits(ret_text + 14, 2, seconds / 60 % 60);
+    put_digits(ret_text + 17, 2, seconds % 60);
+    put_digits(ret_text + 20, 3, wall_ms);
 }

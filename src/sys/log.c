@@ -185,6 +185,16 @@ static bool line_text(struct log_line *line, const char *text)
     return line_put(line, text, strlen(text));
 }
 
+/* Writes \uXXXX and returns its length. It does without snprintf, because the report of a crash comes here too. */
+static size_t escape_code(uint32_t code, char ret_text[8])
+{
+    ret_text[0] = '\\';
+    ret_text[1] = 'u';
+    for (int i = 0; i < 4; i++)
+        ret_text[2 + i] = "0123456789abcdef"[(code >> (12 - 4 * i)) & 0xf];
+    return 6;
+}
+
 /* Encodes a byte for a JSON string and returns the length. Bytes of valid UTF-8 do not change. */
 static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
 {
@@ -196,7 +206,7 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
         return 2;
     }
     if (byte < 0x20 || byte == 0x7f || (byte >= 0x80 && !is_utf8))
-        return (size_t)snprintf(ret_text, 8, "\\u%04x", byte);
+        return escape_code(byte, ret_text);
     ret_text[0] = (char)byte;
     return 1;
 }
@@ -214,7 +224,7 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
         if (step == 1)
             size = escape((unsigned char)text[i], is_utf8, piece);
         else if (unsafe != UTF8_SAFE)
-            size = (size_t)snprintf(piece, sizeof(piece), "\\u%04x", (unsigned)unsafe & 0xffff);
+            size = escape_code(unsafe, piece);
         else
             memcpy(piece, text + i, step);
         if ((size_t)(line->end - line->at) < size + ellipsis_len) {
@@ -489,16 +499,29 @@ void log_stop_writer(void)
         thread_join(&writer.thread);
 }
 
-static void write_event(const struct event *event)
+/* Returns the length of the line, with its newline. */
+static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX])
 {
-    char text[LOG_LINE_MAX];
-    struct log_line line = {text, text + sizeof(text) - 1};
+    struct log_line line = {ret_text, ret_text + LOG_LINE_MAX - 1};
     if (atomic_load_explicit(&chosen_format, memory_order_relaxed) == LOG_FORMAT_JSON)
         line_json(&line, event);
     else
         line_plain(&line, event);
     *line.at++ = '\n';
-    send_line(text, (size_t)(line.at - text));
+    return (size_t)(line.at - ret_text);
+}
+
+static void write_event(const struct event *event)
+{
+    char text[LOG_LINE_MAX];
+    send_line(text, format_event(event, text));
+}
+
+void log_write_crash(const char *sentence, const char *fields)
+{
+    char time[CLOCK_TEXT_SIZE], text[LOG_LINE_MAX];
+    clock_format(clock_wall_ms(), time);
+    write_line(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
 }
 
 /* Reports the number of lines dropped since the last report. */

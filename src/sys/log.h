@@ -65,6 +65,10 @@ void log_set_fd(int fd);
 /* Writes "a line was repeated" for each log_every call site that has left out lines and whose interval has ended.
  * With at_exit, does not wait for the intervals to end. Call it once per second. */
 void log_report_repeats(bool at_exit);
+/* Writes an error of the module "crash", whatever the levels are. Each of the fields begins with a space. It takes no
+ * lock, and waits for stderr without a limit. Unlike the other functions, this one and LOG_QUOTED are safe in a signal
+ * handler. */
+void log_write_crash(const char *sentence, const char *fields);
 /* Number of lines dropped since the program started. */
 uint64_t log_dropped(void);
 

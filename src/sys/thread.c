@@ -11,10 +11,14 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "sys/crash.h"
+
 static void *run_thread(void *arg)
 {
     struct thread *thread = arg;
+    void *crash_stack = crash_enter_thread();
     thread->run(thread->arg);
+    crash_leave_thread(crash_stack);
     return NULL;
 }
 

@@ -37,7 +37,7 @@ def fate_of(node, what, is_single):
     if code == -signal.SIGABRT:
         words = node.log_text(1)
         expect(
-            not is_single or "terminate called" in words or "Assertion" in words or "Unexpected error" in words,
+            not is_single or " exception=" in words or " assertion=" in words or "Unexpected error" in words,
             f"{what}: aborted without a log message\n{node.log_tail(20)}",
         )
         return "aborted"

@@ -39,6 +39,7 @@ MODULES = [
     "test_connections",
     "test_overload",
     "test_core_files",
+    "test_crash",
     "test_access",
     "test_cors",
     "test_reload",

@@ -19,6 +19,7 @@ PACKAGES = {
     "bookworm": f"lethe_{VERSION}+deb12_{ARCHITECTURE}.deb",
     "trixie": f"lethe_{VERSION}+deb13_{ARCHITECTURE}.deb",
 }
+SYMBOLS = {suite: name.replace("lethe_", "lethe-dbgsym_") for suite, name in PACKAGES.items()}
 WHEEL = f"lethe_client-{VERSION}-py3-none-any.whl"
 CLIENTS = [
     WHEEL,
@@ -42,7 +43,7 @@ def licences_in(path):
 
 
 def files_have_checksums():
-    files = sorted([SOURCE, IMAGE, *PACKAGES.values(), *CLIENTS])
+    files = sorted([SOURCE, IMAGE, *PACKAGES.values(), *SYMBOLS.values(), *CLIENTS])
     equal(sorted(os.listdir(RELEASE)), ["SHA256SUMS", *files])
     checked = run(["sha256sum", "-c", "SHA256SUMS"], cwd=RELEASE, LC_ALL="C")[1]
     equal(sorted(checked.splitlines()), [f"{name}: OK" for name in files])
@@ -84,6 +85,27 @@ END
     check("1 ann hello" in text.splitlines(), text[-3000:])
 
 
+def a_crash_resolves(image, suite):
+    """Crashes the lethed of an image, or else of the package. Resolves its stack on a new system, as the guide says."""
+    mount = ("-v", f"{RELEASE}:/release:ro")
+    install = f"""apt-get -q update
+apt-get -qy install binutils /release/{PACKAGES[suite]} /release/{SYMBOLS[suite]}
+"""
+    crash = """lethed --data-dir /tmp/data 2>/tmp/log &
+lethectl health --exit-when-healthy --timeout 60s
+kill -SEGV $! && ! wait $! && cat /tmp/log
+"""
+    base = f"lethe-base:{suite}"
+    script = crash if image else install + crash
+    log = docker("run", "--rm", *mount, "--entrypoint", "sh", image or base, "-ec", script, seconds=900)
+    frames = re.findall(r"file=lethed offset=(\w+) build_id=(\w+)", log)
+    check(frames, log[-3000:])
+
+    resolve = "readelf -n /usr/bin/lethed && addr2line -fip -e /usr/bin/lethed " + " ".join(at for at, _ in frames)
+    text = docker("run", "--rm", *mount, base, "sh", "-ec", install + resolve, seconds=900)
+    check(f"Build ID: {frames[0][1]}" in text and re.search(r"\bmain at \S*cmd/lethed/main\.c:\d+", text), text[-3000:])
+
+
 def main():
     runner = Runner()
     for test in (
@@ -95,6 +117,8 @@ def main():
         runner.run(test.__name__, test)
     for suite, package in PACKAGES.items():
         runner.run(f"{package} and the Python client work on a new system", works_on, suite)
+        runner.run(f"a crash of {package} resolves", a_crash_resolves, None, suite)
+    runner.run("a crash of the image resolves", a_crash_resolves, f"lethe:{VERSION}", "trixie")
     return runner.finish()
 
 

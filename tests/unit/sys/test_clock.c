@@ -51,7 +51,20 @@ START_TEST(format_is_rfc_3339)
 }
 END_TEST
 
+START_TEST(format_agrees_with_the_c_library)
+{
+    /* Each day until 2106, which passes a century without a leap day, at a time that changes. */
+    for (time_t seconds = 0; seconds < (time_t)UINT32_MAX; seconds += 24 * 3600 - 7) {
+        char text[CLOCK_TEXT_SIZE], expected[CLOCK_TEXT_SIZE];
+        clock_format((uint64_t)seconds * 1000 + 42, text);
+        strftime(expected, sizeof(expected), "%Y-%m-%dT%H:%M:%S.042Z", gmtime(&seconds));
+        ck_assert_str_eq(text, expected);
+    }
+}
+END_TEST
+
 Suite *suite_clock(void)
 {
-    return UNIT_SUITE("clock", 20, monotonic_clock_never_goes_back, clocks_agree, format_is_rfc_3339);
+    return UNIT_SUITE("clock", 20, monotonic_clock_never_goes_back, clocks_agree, format_is_rfc_3339,
+                      format_agrees_with_the_c_library);
 }

@@ -1,0 +1,372 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reports a crash from a signal handler (crash.h).
+ *
+ * The thread may have crashed inside the allocator or the log, so the handler takes no lock and allocates nothing.
+ * crash_install lists the modules in advance. The compiler's unwinder needs no lock since glibc 2.35 and GCC 12. With
+ * older ones it can hang, and on a damaged stack it can fault. So each frame is written as soon as it is known, and
+ * both a timer and a second fault end the process. */
+#include "sys/crash.h"
+
+#include <dlfcn.h>
+#include <link.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+#include <unwind.h>
+
+#include "base/alloc.h"
+#include "sys/log.h"
+#include "sys/thread.h"
+
+enum { STACK_BYTES = 64 * 1024, FRAMES_MAX = 64, MODULES_MAX = 128, BUILD_ID_MAX_BYTES = 32, FIELDS_SIZE = 1024 };
+
+static const struct {
+    int number;
+    const char *name;
+} signals[] = {{SIGSEGV, "SIGSEGV"}, {SIGBUS, "SIGBUS"},   {SIGILL, "SIGILL"},
+               {SIGFPE, "SIGFPE"},   {SIGTRAP, "SIGTRAP"}, {SIGABRT, "SIGABRT"}};
+
+/* The program, or a library that was loaded with it. */
+struct loaded_module {
+    const char *name;
+    uintptr_t base;       /* an address minus this is the offset that addr2line takes */
+    uintptr_t start, end; /* of its code */
+    char build_id[2 * BUILD_ID_MAX_BYTES + 1];
+};
+
+/* Constant after crash_install. */
+static struct {
+    const char *program, *version; /* NULL: not installed */
+    struct loaded_module modules[MODULES_MAX];
+    size_t modules_count;
+    const char *const *(*exception_type)(void); /* of the C++ library; returns a std::type_info, or NULL */
+} process;
+
+/* Why this thread aborts, if that is known. */
+static _Thread_local struct {
+    const char *condition, *file;
+    unsigned line;
+    const char *exception;
+} cause;
+
+static atomic_int first_signal; /* the signal that is being reported; 0: none */
+static _Thread_local volatile sig_atomic_t is_reporting;
+
+/* ---- the modules ------------------------------------------------------------------------------- */
+
+static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct loaded_module *module)
+{
+    size_t padding = segment->p_align == 8 ? 7 : 3;
+    for (size_t at = 0; at + sizeof(ElfW(Nhdr)) <= segment->p_memsz;) {
+        ElfW(Nhdr) note;
+        memcpy(&note, notes + at, sizeof(note));
+        size_t value_at = (at + sizeof(note) + note.n_namesz + padding) & ~padding;
+
+        bool is_id = note.n_type == NT_GNU_BUILD_ID && strcmp(notes + at + sizeof(note), "GNU") == 0;
+        for (size_t i = 0; is_id && i < MIN(note.n_descsz, BUILD_ID_MAX_BYTES); i++)
+            (void)snprintf(module->build_id + 2 * i, 3, "%02x", (unsigned char)notes[value_at + i]);
+
+        at = (value_at + note.n_descsz + padding) & ~padding;
+    }
+}
+
+static int add_module(struct dl_phdr_info *info, size_t size, void *arg)
+{
+    (void)size;
+    (void)arg;
+    struct loaded_module *module = &process.modules[process.modules_count++];
+    const char *slash = strrchr(info->dlpi_name, '/');
+    *module = (struct loaded_module){
+        .name = slash == NULL ? info->dlpi_name : slash + 1, .base = info->dlpi_addr, .start = UINTPTR_MAX};
+    if (module->name[0] == '\0') /* the loader has no name for the program */
+        module->name = process.program;
+
+    for (size_t i = 0; i < info->dlpi_phnum; i++) {
+        const ElfW(Phdr) *segment = &info->dlpi_phdr[i];
+        uintptr_t start = info->dlpi_addr + segment->p_vaddr;
+        if (segment->p_type == PT_NOTE)
+            read_build_id((const char *)start, segment, module);
+        if (segment->p_type == PT_LOAD && (segment->p_flags & PF_X) != 0) {
+            module->start = MIN(module->start, start);
+            module->end = MAX(module->end, start + segment->p_memsz);
+        }
+    }
+    return process.modules_count == MODULES_MAX; /* true ends the iteration */
+}
+
+static const struct loaded_module *module_at(uintptr_t address)
+{
+    for (size_t i = 0; i < process.modules_count; i++)
+        if (address >= process.modules[i].start && address < process.modules[i].end)
+            return &process.modules[i];
+    return NULL;
+}
+
+/* ---- the lines of the report ------------------------------------------------------------------- */
+
+/* The fields of a line. They are built by hand, because a signal handler must not call printf. */
+struct crash_fields {
+    char text[FIELDS_SIZE];
+    size_t len;
+};
+
+/* Appends text. What does not fit is cut off. */
+static void put(struct crash_fields *fields, const char *text)
+{
+    for (; *text != '\0' && fields->len + 1 < sizeof(fields->text); text++)
+        fields->text[fields->len++] = *text;
+    fields->text[fields->len] = '\0';
+}
+
+static void put_text(struct crash_fields *fields, const char *key, const char *value)
+{
+    put(fields, key);
+    put(fields, LOG_QUOTED(value));
+}
+
+static void put_number(struct crash_fields *fields, const char *key, uint64_t value, unsigned base)
+{
+    char digits[24] = "";
+    char *first = &digits[sizeof(digits) - 1];
+    do
+        *--first = "0123456789abcdef"[value % base];
+    while ((value /= base) != 0);
+
+    put(fields, key);
+    put(fields, first);
+}
+
+static void write_signal(const siginfo_t *info)
+{
+    struct crash_fields fields = {0};
+    for (size_t i = 0; i < ARRAY_LEN(signals); i++)
+        if (signals[i].number == info->si_signo)
+            put_text(&fields, " signal=", signals[i].name);
+
+    /* The kernel gives a fault a positive code. Other signals were sent, by abort() or by another process. */
+    if (info->si_code > 0)
+        put_number(&fields, " code=", (uint64_t)info->si_code, 10);
+    else if (info->si_pid != getpid())
+        put_number(&fields, " sender_pid=", (uint64_t)info->si_pid, 10);
+
+    char thread[THREAD_NAME_SIZE] = "";
+    (void)prctl(PR_GET_NAME, thread, 0L, 0L, 0L); /* after a failure, the name is empty */
+    put_text(&fields, " thread=", thread);
+    put_text(&fields, " version=", process.version);
+
+    if (cause.exception != NULL)
+        put_text(&fields, " exception=", cause.exception);
+    if (cause.condition != NULL) {
+        put_text(&fields, " at=", cause.file);
+        put_number(&fields, ":", cause.line, 10);
+        put_text(&fields, " assertion=", cause.condition);
+    }
+    log_write_crash("the process has crashed", fields.text);
+}
+
+static void write_frame(unsigned number, uintptr_t address)
+{
+    struct crash_fields fields = {0};
+    put_number(&fields, " frame=", number, 10);
+
+    /* An address outside all code is left out: it may be data that has overwritten the stack. */
+    const struct loaded_module *module = module_at(address);
+    put_text(&fields, " file=", module == NULL ? "unknown" : module->name);
+    if (module != NULL) {
+        put_number(&fields, " offset=0x", address - module->base, 16);
+        put_text(&fields, " build_id=", module->build_id);
+    }
+    log_write_crash("stack", fields.text);
+}
+
+/* ---- the stack --------------------------------------------------------------------------------- */
+
+struct stack_walk {
+    bool has_left_handler;
+    unsigned frames; /* written so far */
+};
+
+static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *arg)
+{
+    struct stack_walk *walk = arg;
+    int is_interrupted = 0;
+    uintptr_t address = _Unwind_GetIPInfo(context, &is_interrupted);
+    walk->has_left_handler |= is_interrupted != 0;
+
+    /* A return address can belong to the line after the call, so the report has the byte before it. */
+    if (walk->has_left_handler && address != 0)
+        write_frame(walk->frames++, is_interrupted ? address : address - 1);
+    return walk->frames < FRAMES_MAX ? _URC_NO_REASON : _URC_END_OF_STACK;
+}
+
+/* After a call through a wrong pointer, the thread is at an address without code, from which the unwinder finds no
+ * caller. In that case, moves the registers back into the call, and returns true. */
+static bool undo_wrong_call(const siginfo_t *info, mcontext_t *registers)
+{
+    bool is_fault = info->si_signo == SIGSEGV && info->si_code > 0;
+#if defined(__x86_64__)
+    if (!is_fault || (uintptr_t)info->si_addr != (uintptr_t)registers->gregs[REG_RIP])
+        return false;
+    registers->gregs[REG_RIP] = *(const greg_t *)registers->gregs[REG_RSP] - 1;
+    registers->gregs[REG_RSP] += (greg_t)sizeof(greg_t);
+    return true;
+#elif defined(__aarch64__)
+    if (!is_fault || (uintptr_t)info->si_addr != registers->pc)
+        return false;
+    registers->pc = registers->regs[30] - 4;
+    return true;
+#else
+    (void)is_fault;
+    (void)registers;
+    return false;
+#endif
+}
+
+static void write_stack(const siginfo_t *info, ucontext_t *context)
+{
+    struct stack_walk walk = {0};
+    const mcontext_t original = context->uc_mcontext;
+    if (undo_wrong_call(info, &context->uc_mcontext))
+        write_frame(walk.frames++, 0);
+
+    (void)_Unwind_Backtrace(visit_frame, &walk); /* it stops where it finds no caller */
+    context->uc_mcontext = original;
+}
+
+/* ---- the handler ------------------------------------------------------------------------------- */
+
+/* Sets the handler of a signal, and unblocks the signal in this thread. These calls fail only for an invalid number. */
+static void take_signal(int number, struct sigaction action)
+{
+    sigset_t set;
+    sigemptyset(&set);
+    sigaddset(&set, number);
+    (void)sigaction(number, &action, NULL);
+    (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+}
+
+static _Noreturn void end_process(void)
+{
+    int number = atomic_load(&first_signal);
+    take_signal(number, (struct sigaction){.sa_handler = SIG_DFL});
+    (void)raise(number);
+
+    /* The first process of a container cannot end itself by a signal. This is the code that a shell would show. */
+    _exit(128 + number);
+}
+
+static void on_timeout(int number)
+{
+    (void)number;
+    end_process();
+}
+
+static void on_crash(int number, siginfo_t *info, void *context)
+{
+    if (is_reporting) /* the report itself has crashed */
+        end_process();
+
+    /* Only the first thread reports. It ends the process, and with it the threads that wait here. */
+    int none = 0;
+    if (!atomic_compare_exchange_strong(&first_signal, &none, number))
+        for (;;)
+            pause();
+    is_reporting = true;
+
+    take_signal(SIGPIPE, (struct sigaction){.sa_handler = SIG_IGN});
+    take_signal(SIGALRM, (struct sigaction){.sa_handler = on_timeout, .sa_flags = SA_ONSTACK});
+    alarm(CRASH_REPORT_S);
+
+    write_signal(info);
+    write_stack(info, context);
+
+    /* After a return, the instruction faults again, so a core file shows the fault itself. If it does not, the timer
+     * ends the process. A trap would not be repeated. */
+    if (info->si_code <= 0 || number == SIGTRAP)
+        end_process();
+    take_signal(number, (struct sigaction){.sa_handler = SIG_DFL});
+}
+
+/* ---- aborts ------------------------------------------------------------------------------------ */
+
+void crash_on_assertion(const char *condition, const char *file, unsigned line)
+{
+    if (process.program == NULL)
+        fprintf(stderr, "%s:%u: Assertion `%s' failed.\n", file, line, condition);
+
+    cause.condition = condition;
+    cause.file = file;
+    cause.line = line;
+    abort();
+}
+
+/* Replaces the C++ library's handler for uncaught exceptions. That one prints the text of the exception, which can have
+ * data, and it waits for stderr without a limit. */
+static void on_terminate(void)
+{
+    const char *const *type = process.exception_type();
+    if (type != NULL)
+        cause.exception = type[1]; /* a std::type_info has its virtual table, and then its mangled name */
+    abort();
+}
+
+/* The C++ library is there only if another library, such as RocksDB, has loaded it. */
+static void take_exceptions(void)
+{
+    typedef void terminate_handler(void);
+    terminate_handler *(*set_terminate)(terminate_handler *) = dlsym(RTLD_DEFAULT, "_ZSt13set_terminatePFvvE");
+    process.exception_type = dlsym(RTLD_DEFAULT, "__cxa_current_exception_type");
+    if (set_terminate != NULL && process.exception_type != NULL)
+        set_terminate(on_terminate);
+}
+
+/* ---- installing -------------------------------------------------------------------------------- */
+
+void *crash_enter_thread(void)
+{
+    if (process.program == NULL)
+        return NULL;
+
+    const stack_t stack = {.ss_sp = alloc(STACK_BYTES), .ss_size = STACK_BYTES};
+    int failed = sigaltstack(&stack, NULL);
+    assert(failed == 0);
+    return stack.ss_sp;
+}
+
+void crash_leave_thread(void *stack)
+{
+    if (stack == NULL)
+        return;
+
+    int failed = sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
+    assert(failed == 0);
+    free(stack);
+}
+
+bool crash_install(const char *program, const char *version)
+{
+    if (dlsym(RTLD_DEFAULT, "__sanitizer_print_stack_trace") != NULL)
+        return false;
+
+    process.program = program;
+    process.version = version;
+    (void)dl_iterate_phdr(add_module, NULL);
+    take_exceptions();
+    (void)crash_enter_thread(); /* the main thread keeps its stack until the process ends */
+
+    /* The unwinder sets itself up at its first use, which must not be in the handler. Outside a handler, this walk
+     * writes nothing. */
+    (void)_Unwind_Backtrace(visit_frame, &(struct stack_walk){0});
+
+    /* With SA_NODEFER, a fault in the handler reaches the handler, which then ends the process by the first signal.
+     * Threads inherit that the signals are not blocked, also those of libraries. */
+    const struct sigaction action = {.sa_sigaction = on_crash, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
+    for (size_t i = 0; i < ARRAY_LEN(signals); i++)
+        take_signal(signals[i].number, action);
+    return true;
+}
