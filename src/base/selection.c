@@ -63,6 +63,25 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name)
     return true;
 }
 
+bool selection_has_user(struct bytes users, struct bytes name)
+{
+    while (users.len > 0) {
+        /* Split the list around the name that has its middle byte. */
+        size_t start = users.len / 2;
+        while (start > 0 && users.data[start - 1] != SELECTION_SEPARATOR)
+            start--;
+        struct bytes later = bytes_of(users.data + start, users.len - start), middle;
+        selection_next_user(&later, &middle);
+
+        int order = bytes_compare(name, middle);
+        if (order == 0)
+            return true;
+        struct bytes earlier = bytes_of(users.data, start == 0 ? 0 : start - 1);
+        users = order > 0 ? later : earlier;
+    }
+    return false;
+}
+
 uint32_t selection_count_users(const struct selection *selection)
 {
     uint32_t count = 0;

@@ -82,6 +82,8 @@ struct bytes selection_join_users(struct bytes *names, uint32_t count, struct ar
 /* Iterates over the names in from_uid: removes the first name from *users, which starts as a copy of from_uid.
  * Returns false if no name is left. */
 bool selection_next_user(struct bytes *users, struct bytes *ret_name);
+/* Returns whether a from_uid value has this name. It is a binary search. */
+bool selection_has_user(struct bytes users, struct bytes name);
 uint32_t selection_count_users(const struct selection *selection);
 bool selection_has_channel(const struct selection *selection, struct channel channel);
 /* Returns the selection of one channel. */

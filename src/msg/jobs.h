@@ -11,6 +11,13 @@
 MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
                                       struct arena *arena, struct msg_delete_job *ret, struct why *why);
 
+/* The slots share the names of a job's users, and each slot limits its own jobs (RUNNING_NAMES_MAX_BYTES). That bounds
+ * the names in a node only while its slots run the same jobs. If they have drifted apart, this limit applies. */
+enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
+/* Returns whether an encoded command begins a job of several users, while the names of the running jobs have reached
+ * that limit. The answer differs between nodes, so a leader must ask before it proposes the command. */
+bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
+
 /* Finds how far the floor of requested deletes may rise from `floor` to remove old jobs: up to max_index, and no
  * further than the first job that last changed between young_ms and now_ms. Reads a limited number of jobs. Sets *ret
  * to the changed_index of the last job that is older than young_ms, or to 0. Errors: those of the store */

@@ -57,10 +57,26 @@ enum command_flag {
  * All replicas must use the same value. */
 enum { LIMITED_CONSUMERS_MAX = 8 };
 
-/* Backpressure for delete jobs, which need memory while they run: slot 0 refuses a job while this many run there, or
- * while the names of their users take this much memory. All replicas must use the same values. A job begins in slot 0
- * first. In the other slots the limits are higher by a factor, because a refusal there leaves the job incomplete. */
-enum { RUNNING_JOBS_MAX = 1000, RUNNING_NAMES_MAX_BYTES = 1 << 20, RUNNING_ELSEWHERE_FACTOR = 2 };
+/* Backpressure for delete jobs, which need memory while they run. Slot 0 refuses a job:
+ *
+ *   - while RUNNING_JOBS_MAX jobs run there, or fewer if that many would have more than RUNNING_PARTS_MAX parts. A job
+ *     has one part in each slot, which takes about 300 bytes;
+ *   - if it has several users, while the names of the running jobs count as RUNNING_NAMES_MAX_BYTES. A job of one user
+ *     is exempt, so that large jobs do not keep ordinary erasures out.
+ *
+ * All replicas must use the same values. A job begins in slot 0 first. In the other slots the limits are higher by a
+ * factor, because a refusal there leaves the job incomplete. */
+enum {
+    RUNNING_JOBS_MAX = 1000,
+    RUNNING_PARTS_MAX = 64000,
+    RUNNING_NAMES_MAX_BYTES = 1 << 20,
+    RUNNING_ELSEWHERE_FACTOR = 2
+};
+
+static inline uint32_t running_jobs_max(uint32_t slot_count)
+{
+    return MIN((uint32_t)RUNNING_JOBS_MAX, RUNNING_PARTS_MAX / slot_count);
+}
 
 /* The highest seq that an import may set. It is half of 2^53, the limit of exact integers in JavaScript, so that the
  * channel can still grow. */

@@ -48,9 +48,9 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
     bool has_more_names = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
     if (job_sum_slots(job) == 0 || has_more_names) {
         job->first = *part;
-        job->first.job = arena_copy(&req->arena, part->job);
-        fields_keep(&req->arena, delete_origin_fields(&job->first.origin));
-        fields_keep(&req->arena, selection_fields(&job->first.selection));
+        job->first.job = arena_copy(request_scratch(req), part->job);
+        fields_keep(request_scratch(req), delete_origin_fields(&job->first.origin));
+        fields_keep(request_scratch(req), selection_fields(&job->first.selection));
     }
     job->parts[part->state]++;
     if (delete_job_is_finished(part->state)) {
@@ -110,7 +110,11 @@ void job_parts_read(struct request *req, request_handler *next)
     assert(reading->count >= 1 && reading->count <= MSG_JOBS_PAGE_MAX);
     reading->req = req;
     reading->unread = 0;
-    reading->sums = arena_zero(&req->arena, reading->count * sizeof(*reading->sums));
+
+    /* A request that waits reads its job many times, and must not keep the names each time. */
+    arena_done(request_scratch(req));
+    reading->sums = arena_zero(request_scratch(req), reading->count * sizeof(*reading->sums));
+
     const struct slot_scan scan = {.end = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
                                    .left = 1,

@@ -9,7 +9,7 @@
 
 /* One job, with the totals of its parts. */
 struct job_sum {
-    /* the first part that was found, or the first running one; its strings are in the request's arena */
+    /* the first part that was found, or the first running one; its strings are in request_scratch */
     struct msg_delete_job first;
     uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* the finished parts that are not applied everywhere, not purged everywhere, and not confirmed */
@@ -28,7 +28,7 @@ struct job_reading {
 
     uint32_t unread;        /* the slots that could not be read */
     struct node_call fault; /* the call of the first such slot */
-    struct job_sum *sums;   /* in the arena; one for each id */
+    struct job_sum *sums;   /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
 };
 

@@ -56,12 +56,6 @@ static void begun_everywhere(struct request *req)
     send_to_slot_0(req, &spread, spread_noted);
 }
 
-static bool make_for_other_slot(struct request *req, uint32_t slot, struct command *ret)
-{
-    *ret = ((const struct beginning *)req->state)->command;
-    return slot != 0;
-}
-
 static void begun_in_slot_0(struct request *req)
 {
     struct beginning *beginning = req->state;
@@ -71,12 +65,18 @@ static void begun_in_slot_0(struct request *req)
     }
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
     node_call_free_result(&req->call);
-    slot_commands_send_each(req, make_for_other_slot, begun_everywhere);
+    slot_commands_send(req, &beginning->command, 1, begun_everywhere);
 }
 
 static void begin_in_slot_0(struct request *req)
 {
-    send_to_slot_0(req, &((const struct beginning *)req->state)->command, begun_in_slot_0);
+    const struct beginning *beginning = req->state;
+    struct why why = {.err = OK};
+    enum err err = slot_commands_reserve(req, &beginning->command, &why);
+    if (err == OK)
+        send_to_slot_0(req, &beginning->command, begun_in_slot_0);
+    else
+        reply_problem(req, err, &why);
 }
 
 /* A retry should not write the selector's names into the Raft logs again. */
@@ -461,7 +461,7 @@ static void cancel(struct request *req)
     command->kind = COMMAND_DELETE_JOB;
     command->delete_job.step = DELETE_JOB_CANCEL;
     command->delete_job.job = req->name;
-    slot_commands_send(req, command, cancelled);
+    slot_commands_send(req, command, 0, cancelled);
 }
 
 void delete_jobs_cancel(struct request *req, uint64_t number)

@@ -124,5 +124,5 @@ void user_unblock_run(struct request *req)
     command->kind = COMMAND_DELETE_JOB;
     command->delete_job.step = DELETE_JOB_UNBLOCK;
     command->delete_job.selection.from_uid = req->name;
-    slot_commands_send(req, command, unblocked);
+    slot_commands_send(req, command, 0, unblocked);
 }

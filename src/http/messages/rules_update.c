@@ -34,17 +34,17 @@ void rules_update_begin(struct request *req)
     read_rules(req);
 }
 
-static bool make_copy(struct request *req, uint32_t slot, struct command *ret)
-{
-    const struct rules_update *update = req->state;
-    *ret = (struct command){.kind = COMMAND_RULES, .rules = {update->all, .is_copy = true}};
-    return slot != 0 && update->all.revision != 0;
-}
-
 void rules_update_copy(struct request *req)
 {
     const struct rules_update *update = req->state;
-    slot_commands_send_each(req, make_copy, update->done);
+    if (update->all.revision == 0) { /* there never was a rule or a hold */
+        update->done(req);
+        return;
+    }
+
+    struct command *copy = arena_alloc(&req->arena, sizeof(*copy));
+    *copy = (struct command){.kind = COMMAND_RULES, .rules = {update->all, .is_copy = true}};
+    slot_commands_send(req, copy, 1, update->done);
 }
 
 static void proposed(struct request *req)
@@ -64,6 +64,14 @@ void rules_update_propose(struct request *req)
     struct rules_update *update = req->state;
     update->all.revision++;
     const struct command command = {.kind = COMMAND_RULES, .rules.rules = update->all};
+
+    struct why why = {.err = OK};
+    enum err err = slot_commands_reserve(req, &command, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+
     request_prepare_command(req, &req->call, 0, command_encode(&command));
     request_wait_calls(req, &req->call, 1, proposed);
 }

@@ -63,6 +63,7 @@ enum {
     /* Commands in flight when one request writes to all slots. Far below `node.queue_max_commands`, so that the
      * request does not fill the node's queue. */
     HTTP_COMMAND_SLOTS_AT_ONCE = 128,
+    HTTP_COMMAND_BYTES_AT_ONCE = 1024 * 1024, /* the total size of these commands: large ones go to fewer slots */
 
     HTTP_PREFIX_MAX_BYTES = 63, /* prefix of metric names */
     /* GET /metrics counts at most this many deletes that replicas have not applied yet */

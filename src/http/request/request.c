@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "http/request/internal/exchange.h"
+#include "http/request/internal/inflight.h"
 #include "http/request/limits.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -118,6 +119,25 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
 struct arena *request_scratch(struct request *req)
 {
     return &exchange_of(req)->part;
+}
+
+enum err request_reserve(struct request *req, uint64_t bytes, struct why *why)
+{
+    struct exchange *ex = exchange_of(req);
+    uint64_t before = ex->reserved_bytes;
+    ex->reserved_bytes = MAX(before, bytes);
+
+    enum err err = request_check_memory(req, why);
+    if (err != OK)
+        ex->reserved_bytes = before;
+    return err;
+}
+
+enum err request_check_memory(struct request *req, struct why *why)
+{
+    struct exchange *ex = exchange_of(req);
+    uint64_t bytes = exchange_memory(ex);
+    return ex->has_written || bytes <= ex->held_bytes ? OK : inflight_take(ex, bytes, why);
 }
 
 void request_free_body(struct request *req)

@@ -191,6 +191,13 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
 /* Returns a second arena that counts towards the memory limit like req->arena, but can be freed early with arena_done.
  * Streams must not use it, because the server frees it after each call of `more`. */
 struct arena *request_scratch(struct request *req);
+/* Counts `bytes` towards the memory limit until the reply, for memory outside the arenas, such as commands. A later
+ * call can raise the amount, but does not add to it. Errors: as request_check_memory; nothing has changed then */
+MUST_USE enum err request_reserve(struct request *req, uint64_t bytes, struct why *why);
+/* Checks that the memory limit allows what the request has allocated. A request is admitted by the size of its body, so
+ * a handler that grows in many steps must call this between them.
+ * Errors: ERR_BUSY  other requests leave too little. Never after a write, whose outcome the client must learn */
+MUST_USE enum err request_check_memory(struct request *req, struct why *why);
 /* Frees the body, so that a request that waits for a long time does not hold its memory. */
 void request_free_body(struct request *req);
 /* Counts the request as a reader (a long poll or a stream) until it ends.

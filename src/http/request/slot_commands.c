@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a command to every slot, HTTP_COMMAND_SLOTS_AT_ONCE at a time, and reports partial failure
- * (slot_commands.h). */
+/* Sends a command to every slot, to a group of slots at a time, and reports partial failure (slot_commands.h). Each
+ * slot gets its own copy of the command. So the size of a group is limited, and counts as memory of the request. */
 #include "http/request/slot_commands.h"
 
 #include "http/request/reply.h"
@@ -10,7 +10,8 @@
 enum { PAUSE_MS = 50 }; /* before a command is sent again to slots that were too busy for it */
 
 struct slot_commands {
-    slot_command_maker *make;
+    const struct command *command;
+    uint32_t group_size;
     void *outer;      /* req->state of the caller */
     uint32_t at, end; /* slots from `at` to end - 1 have not been sent the command yet */
     /* The slots of the current group that have not applied the command yet. */
@@ -47,7 +48,8 @@ enum err slot_commands_check_busy(struct node_call *call)
     if (call->err != OK || !call->result->job.is_busy)
         return call->err;
     node_call_free_result(call);
-    return call->err = why_set(&call->why, ERR_BUSY, "too many jobs are deleting messages now: retry later");
+    return call->err = why_set(&call->why, ERR_BUSY,
+                               "too many jobs, or jobs with too many users, are deleting messages now: retry later");
 }
 
 /* A command that is applied in some slots only leaves its client with an unknown outcome. So backpressure in a slot makes
@@ -83,19 +85,10 @@ static void group_done(struct request *req)
 static void send_open(struct request *req)
 {
     struct slot_commands *state = req->state;
-    uint32_t count = 0;
-    req->state = state->outer;
     req->timed_from_ms = clock_mono_ms(); /* each attempt gets the full request timeout */
-    for (uint32_t i = 0; i < state->open_count; i++) {
-        struct command command;
-        if (state->make(req, state->open[i], &command))
-            request_prepare_command(req, &state->calls[count++], state->open[i], command_encode(&command));
-    }
-    req->state = state;
-    if (count == 0)
-        send_group(req);
-    else
-        request_wait_calls(req, state->calls, count, group_done);
+    for (uint32_t i = 0; i < state->open_count; i++)
+        request_prepare_command(req, &state->calls[i], state->open[i], command_encode(state->command));
+    request_wait_calls(req, state->calls, state->open_count, group_done);
 }
 
 static void send_group(struct request *req)
@@ -106,31 +99,43 @@ static void send_group(struct request *req)
         state->next(req);
         return;
     }
-    for (state->open_count = 0; state->at < state->end && state->open_count < ARRAY_LEN(state->open); state->at++)
+    for (state->open_count = 0; state->at < state->end && state->open_count < state->group_size; state->at++)
         state->open[state->open_count++] = state->at;
     state->until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     send_open(req);
 }
 
-void slot_commands_send_each(struct request *req, slot_command_maker *make, request_handler *next)
+/* Reserves the memory for one group of commands, and sets *ret_size to their number. */
+static enum err reserve_group(struct request *req, const struct command *command, uint32_t *ret_size, struct why *why)
 {
+    struct blob *encoded = command_encode(command);
+    uint64_t bytes = encoded->len;
+    blob_unref(encoded);
+
+    uint32_t most = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
+    *ret_size = (uint32_t)MIN(most, MAX(HTTP_COMMAND_BYTES_AT_ONCE / bytes, 1));
+    return request_reserve(req, *ret_size * bytes, why);
+}
+
+enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why)
+{
+    return reserve_group(req, command, &(uint32_t){0}, why);
+}
+
+void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next)
+{
+    struct why why = {.err = OK};
     struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
-    *state = (struct slot_commands){.make = make, .outer = req->state, .next = next};
+    *state = (struct slot_commands){.command = command, .outer = req->state, .at = first_slot, .next = next};
     state->end = node_slot_count(http_node(req->http));
-    state->calls = arena_alloc(&req->arena, HTTP_COMMAND_SLOTS_AT_ONCE * sizeof(*state->calls));
+
+    enum err err = reserve_group(req, command, &state->group_size, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+
+    state->calls = arena_alloc(&req->arena, state->group_size * sizeof(*state->calls));
     req->state = state;
     send_group(req);
-}
-
-static bool make_same(struct request *req, uint32_t slot, struct command *ret)
-{
-    (void)slot;
-    *ret = *(const struct command *)req->state;
-    return true;
-}
-
-void slot_commands_send(struct request *req, const struct command *command, request_handler *next)
-{
-    req->state = (void *)(uintptr_t)command;
-    slot_commands_send_each(req, make_same, next);
 }

@@ -6,15 +6,13 @@
 #include "http/request/request.h"
 #include "wire/command.h"
 
-/* Sends the command to all slots, and runs next when all have applied it. If a slot fails, replies with a problem
- * that asks the client to repeat the request, so the command must be idempotent. command is in the request's arena.
- * Overwrites req->state. */
-void slot_commands_send(struct request *req, const struct command *command, request_handler *next);
-
-/* Sets *ret to the command for this slot. Returns false to skip the slot. */
-typedef bool slot_command_maker(struct request *req, uint32_t slot, struct command *ret);
-/* Like slot_commands_send, with a different command for each slot. make and next see the caller's req->state. */
-void slot_commands_send_each(struct request *req, slot_command_maker *make, request_handler *next);
+/* Sends the command to the slots from first_slot on, and runs next when all have applied it. The slots before
+ * first_slot count as done. If a slot fails, replies with a problem that asks the client to repeat the request, so the
+ * command must be idempotent. command is in the request's arena. next sees the caller's req->state. */
+void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next);
+/* Reserves the memory that slot_commands_send will need. A request that writes to slot 0 first calls it before that, so
+ * that it is refused while it has changed nothing. Errors: ERR_BUSY */
+MUST_USE enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why);
 /* Makes a finished call fail with ERR_BUSY if its slot has refused to begin a job. Returns call->err. */
 MUST_USE enum err slot_commands_check_busy(struct node_call *call);
 

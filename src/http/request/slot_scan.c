@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "http/request/internal/exchange.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -22,7 +23,10 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     enum err err = scan->visit(req, scan, why);
     if (scan->is_unbounded)
         req->timed_from_ms = clock_mono_ms();
-    return err;
+
+    /* Otherwise the request would grow with the number of slots, and with each scan that it repeats. */
+    exchange_free_answer(exchange_of(req), &scan->calls[scan->at - scan->group]);
+    return err == OK ? request_check_memory(req, why) : err;
 }
 
 static void group_asked(struct request *req);
@@ -94,6 +98,13 @@ void slot_scan_start(struct request *req)
         scan->queries = arena_alloc(&req->arena, count * sizeof(*scan->queries));
         scan->capacity = count;
     }
+
+    struct why why = {.err = OK};
+    if (request_check_memory(req, &why) != OK) {
+        reply_problem(req, why.err, &why);
+        return;
+    }
+
     memset(scan->queries, 0, count * sizeof(*scan->queries));
     /* the handlers read the store, so they must run on a disk-read thread, even after request_yield */
     req->is_long = true;

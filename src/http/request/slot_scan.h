@@ -21,7 +21,8 @@ struct slot_scan {
     /* Sets the query for at most limit items of a slot. For slot `at` it continues where the list
      * stopped, for later slots it starts at the beginning. */
     void (*ask)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
-    /* Gets the next items of slot `at` with slot_scan_answer, and adds them to the page. An error ends the request. */
+    /* Gets the next items of slot `at` with slot_scan_answer, and adds them to the page. It must copy what it
+     * keeps of them. An error ends the request. */
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
     request_handler *finish; /* writes the end of the reply */
     bool takes_errors;       /* call visit even for a slot whose call failed, instead of ending the request */

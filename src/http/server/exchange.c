@@ -9,7 +9,7 @@
 #include "http/request/reply.h"
 #include "http/server/browser.h"
 #include "http/server/head.h"
-#include "http/server/inflight.h"
+#include "http/request/internal/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/clock.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "http/request/reply.h"
-#include "http/server/inflight.h"
+#include "http/request/internal/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/clock.h"

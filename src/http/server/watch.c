@@ -11,7 +11,7 @@
 
 #include "base/alloc.h"
 #include "http/request/access.h"
-#include "http/server/inflight.h"
+#include "http/request/internal/inflight.h"
 
 enum {
     TOPIC_BYTES = 96, /* memory of a topic and its map entry, charged to the reader that added it */

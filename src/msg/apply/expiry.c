@@ -135,21 +135,46 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
     return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read the rules of slot %u", slot);
 }
 
+/* Sets the rules of a slot in memory. Slots with the same rules share them. */
+static void rules_share(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
+{
+    struct buf encoded = BUF_INIT;
+    retention_rules_encode(rules, &encoded);
+    struct interned *shared = intern_add(&msg->rule_sets, buf_bytes(&encoded));
+    buf_done(&encoded);
+
+    if (shared->derived == NULL) {
+        shared->derived = arena_alloc(&shared->arena, sizeof(*rules));
+        bool is_valid = retention_rules_decode(shared->bytes, &shared->arena, shared->derived);
+        assert(is_valid);
+    }
+
+    intern_drop(&msg->rule_sets, slot->encoded_rules);
+    slot->encoded_rules = shared;
+    slot->rules = *(const struct retention_rules *)shared->derived;
+}
+
+enum err rules_load(struct msg *msg, struct slot *slot, struct why *why)
+{
+    struct arena arena;
+    struct retention_rules rules;
+    arena_init(&arena);
+    enum err err = rules_read(msg->store, NULL, slot->id, &arena, &rules, why);
+    if (err == OK && rules.revision != 0)
+        rules_share(msg, slot, &rules);
+    arena_done(&arena);
+    return err;
+}
+
 static void rules_put(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
     assert(rules->revision > slot->rules.revision); /* older rules may lack a legal hold */
-    struct buf value = BUF_INIT;
-    if (slot->rules.revision != 0)
-        retention_rules_encode(&slot->rules, &value);
-    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, buf_bytes(&value)));
-    buf_clear(&value);
-    retention_rules_encode(rules, &value);
-    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, buf_bytes(&value)));
-    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, buf_bytes(&value));
-    arena_clear(&slot->rules_arena);
-    bool is_valid = retention_rules_decode(buf_bytes(&value), &slot->rules_arena, &slot->rules);
-    assert(is_valid);
-    buf_done(&value);
+    struct bytes old = slot->encoded_rules == NULL ? BYTES_NONE : slot->encoded_rules->bytes;
+    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, old));
+
+    rules_share(msg, slot, rules);
+    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
+    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
     expiry_check_now(msg, slot->id, (struct channel){0});
 }
 

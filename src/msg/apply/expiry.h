@@ -11,6 +11,7 @@
 /* Reads the retention rules and legal holds of a slot into arena. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
+MUST_USE enum err rules_load(struct msg *msg, struct slot *slot, struct why *why); /* sets slot->rules */
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Loads the heads of the command's channels, which tell whether one of them was forgotten meanwhile. */

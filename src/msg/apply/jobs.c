@@ -15,6 +15,7 @@
 #include "msg/apply/jobs.h"
 
 #include "msg/apply/users.h"
+#include "msg/jobs.h"
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
@@ -106,28 +107,29 @@ static struct job_source source_of(struct msg *msg, uint32_t slot)
 
 /* ---- the state in memory ---------------------------------------------------------------------- */
 
-/* Returns about how much memory the names of a running job take in one slot. */
+/* Returns what a running job counts towards RUNNING_NAMES_MAX_BYTES. Short names count for more than their length,
+ * because each costs a lookup in every step of the job. */
 static uint64_t names_bytes(const struct row_delete_job *row)
 {
     enum { BYTES_PER_USER = 64 };
     return row->selection.from_uid.len + (uint64_t)selection_count_users(&row->selection) * BYTES_PER_USER;
 }
 
-static void add_running(struct slot *slot, const struct row_delete_job *row)
+static void add_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     slot->running_jobs++;
     slot->running_names_bytes += names_bytes(row);
-    users_begin_job(slot, row);
+    users_begin_job(msg, slot, row);
 }
 
 /* `row` must still have its names. */
-static void remove_running(struct slot *slot, const struct row_delete_job *row)
+static void remove_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     assert_in_tests(slot->running_jobs > 0);
     assert_in_tests(slot->running_names_bytes >= names_bytes(row));
     slot->running_jobs--;
     slot->running_names_bytes -= names_bytes(row);
-    users_end_job(slot, row);
+    users_end_job(msg, slot, row->log_index);
 }
 
 /* slot NULL: the entry is only read. */
@@ -139,14 +141,14 @@ static bool load_block(void *slot_or_null, const struct job_entry *entry)
     return true;
 }
 
-static enum err load(struct job_source source, struct slot *slot, struct why *why)
+static enum err load(struct msg *msg, struct job_source source, struct slot *slot, struct why *why)
 {
     struct job_rows running;
     enum err err = jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), &running, why);
     if (err != OK)
         return err;
     for (uint32_t i = 0; slot != NULL && i < running.count; i++)
-        add_running(slot, &running.rows[i]);
+        add_running(msg, slot, &running.rows[i]);
     err =
         store_visit_jobs(source.store, source.snapshot, source.slot, jobs_all_of(JOB_INDEX_BLOCKING), load_block, slot);
     return err == OK ? OK : why_set(why, err, "cannot read the blocked users of slot %u", source.slot);
@@ -157,14 +159,14 @@ enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why)
     struct arena arena;
     arena_init(&arena);
     slot->blocks = msg->blocks;
-    enum err err = load((struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
+    enum err err = load(msg, (struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
     arena_done(&arena);
     return err;
 }
 
 enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why)
 {
-    return load(source_of(reader, slot), NULL, why);
+    return load(reader, source_of(reader, slot), NULL, why);
 }
 
 /* ---- commands --------------------------------------------------------------------------------- */
@@ -182,11 +184,26 @@ static void put_job(struct msg *msg, struct slot *slot, const struct entry *entr
     store_put_delete_job(msg->batch, slot->id, old, row);
 }
 
-static bool has_room_for_job(const struct slot *slot)
+static bool has_room_for_job(const struct msg *msg, const struct slot *slot, const struct selection *selection)
 {
     uint64_t factor = slot->id == 0 ? 1 : RUNNING_ELSEWHERE_FACTOR;
-    return slot->running_jobs < factor * RUNNING_JOBS_MAX &&
-           slot->running_names_bytes < factor * RUNNING_NAMES_MAX_BYTES;
+    if (slot->running_jobs >= factor * running_jobs_max(msg->slot_count))
+        return false;
+    return selection_count_users(selection) <= 1 || slot->running_names_bytes < factor * RUNNING_NAMES_MAX_BYTES;
+}
+
+bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
+{
+    if (atomic_load(&msg->job_users_bytes) < MSG_JOB_USERS_MAX_BYTES || command_kind_of(encoded) != COMMAND_DELETE_JOB)
+        return false;
+
+    struct arena arena;
+    struct command command;
+    arena_init(&arena);
+    bool ret = command_decode(encoded, &arena, &command, NULL) == OK &&
+               selection_count_users(&command.delete_job.selection) > 1;
+    arena_done(&arena);
+    return ret;
 }
 
 /* Applies BEGIN. `known` has the job if the command is a repetition, which changes nothing. */
@@ -196,7 +213,7 @@ static struct msg_job_result begin(struct msg *msg, struct slot *slot, const str
     const struct command_delete_job *command = &entry->command->delete_job;
     if (known->count > 0)
         return (struct msg_job_result){.began_ms = known->rows[0].began_ms};
-    if (!has_room_for_job(slot))
+    if (!has_room_for_job(msg, slot, &command->selection))
         return (struct msg_job_result){.is_busy = true};
     struct row_delete_job row = {.log_index = entry->index,
                                  .job = command->job,
@@ -208,7 +225,7 @@ static struct msg_job_result begin(struct msg *msg, struct slot *slot, const str
                                  .origin = command->origin,
                                  .began_ms = command->began_ms != 0 ? command->began_ms : entry->command->time_ms};
     put_job(msg, slot, entry, NULL, &row);
-    add_running(slot, &row);
+    add_running(msg, slot, &row);
     if (row.blocks)
         blocks_set(msg->blocks, slot->id, row.selection.from_uid, true);
     return (struct msg_job_result){.began_ms = row.began_ms};
@@ -260,7 +277,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->messages = command->messages;
     row->last_index = command->last_index;
     row->held_messages = command->held_messages;
-    remove_running(slot, row);
+    remove_running(msg, slot, row);
     return OK;
 }
 

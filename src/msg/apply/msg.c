@@ -53,6 +53,7 @@ void msg_free(struct msg *msg)
     for (uint32_t i = 0; i < msg->slot_count; i++)
         slot_free(msg, msg->slots[i]);
     free(msg->slots);
+    free(msg->job_user_counts);
     free(msg->touched_slots);
     blocks_free(msg->blocks);
     recent_free(msg->recent);

@@ -41,9 +41,9 @@ void slot_free(struct msg *msg, struct slot *slot)
 {
     if (slot != NULL) {
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
-        map_free(slot->subjects, free);
+        users_free_jobs(msg, slot);
         blocks_clear(msg->blocks, slot->id);
-        arena_done(&slot->rules_arena);
+        intern_drop(&msg->rule_sets, slot->encoded_rules);
         free(slot);
     }
 }
@@ -273,8 +273,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     slot->id = id;
     slot->applied = applied;
     slot->state = state;
-    arena_init(&slot->rules_arena);
-    err = rules_read(msg->store, NULL, id, &slot->rules_arena, &slot->rules, why);
+    err = rules_load(msg, slot, why);
     if (err == OK)
         err = jobs_load(msg, slot, why);
     if (err != OK) {

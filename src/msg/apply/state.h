@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 
+#include "base/intern.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "msg/blocks.h"
@@ -67,14 +68,15 @@ struct slot {
     struct slot_state state;    /* also includes the open batch */
     bool is_touched;            /* the open batch has an entry of this slot */
     bool state_changed;         /* STORE_SLOT_STATE is to be written with the open batch */
-    /* owned; from_uid -> the running jobs that delete this user's messages (struct subject, users.c); may be NULL */
-    struct map *subjects;
+    /* owned; the running jobs that select users, oldest first (users.c) */
+    struct user_job *user_jobs;
+    uint32_t user_jobs_count, user_jobs_capacity;
     uint64_t running_jobs, running_names_bytes; /* limited by RUNNING_JOBS_MAX and RUNNING_NAMES_MAX_BYTES */
     struct blocks *blocks; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
     /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX];
-    struct retention_rules rules; /* in rules_arena */
-    struct arena rules_arena;     /* owned */
+    struct retention_rules rules;   /* points into encoded_rules, except in needed.c */
+    struct interned *encoded_rules; /* a reference, in msg->rule_sets; NULL: the slot has never had rules */
 };
 
 /* ---- heads ------------------------------------------------------------------------------------ */
@@ -131,6 +133,7 @@ struct msg {
     bool has_passed_damage; /* an entry was applied in spite of a damaged row; msg_has_passed_damage clears this flag */
 
     /* expiry.c */
+    struct intern_pool rule_sets;    /* the rules and holds of the slots, which are usually the same in all */
     struct buf open_notes;           /* owned; notifications for msg_take_due from the open batch */
     struct due_notes *_Atomic notes; /* owned; notifications from batches that were written. Thread: any */
     atomic_bool keeps_notes;
@@ -143,6 +146,9 @@ struct msg {
     uint64_t ids_key, ids_bytes;
 
     /* users.c */
+    struct intern_pool job_users;         /* the from_uid values of the running jobs of all slots */
+    atomic_uint_fast64_t job_users_bytes; /* a copy of job_users.bytes; any thread may read it */
+    uint32_t *job_user_counts;            /* owned; how many names in job_users have each hash; may be NULL */
     /* owned; cache of the (channel, user) pairs that have a user row. Any thread may read it. NULL: there is no
      * cache */
     struct user_filter *user_filter;

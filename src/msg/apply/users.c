@@ -8,18 +8,21 @@
  *
  * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of one of its
  * users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows of the
- * channels in which the user has written nothing since BEGIN.
+ * channels in which the user has written nothing since BEGIN. Every slot runs the same jobs, so the slots share one
+ * copy of a job's users.
  */
 #include "msg/apply/users.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "wire/limits.h"
 
 enum {
     /* hashes per set of user_filter. With 1, collisions would evict a third of the pairs of a full cache */
     SET_WAYS = 8,
+    JOB_USER_HASHES = 1 << 16, /* the length of msg->job_user_counts */
     KEY_BYTES = 4 + 1 + 1 + CHANNEL_ID_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES
 };
 
@@ -30,10 +33,10 @@ struct user_filter {
     atomic_uint_fast64_t sets[][SET_WAYS]; /* the low halves of the hashes; the high half selects the set */
 };
 
-/* The running jobs that delete the messages of one user. */
-struct subject {
-    uint32_t running_count;
-    uint64_t running[]; /* log indexes of the running jobs, ascending */
+/* A running job that selects users. */
+struct user_job {
+    uint64_t log_index;
+    struct interned *users; /* a reference, in msg->job_users */
 };
 
 struct known_user {
@@ -148,21 +151,27 @@ static struct known_user *add_known(struct msg *msg, struct hash128 hash)
 
 /* ---- messages --------------------------------------------------------------------------------- */
 
-static const struct subject *subject_of(const struct slot *slot, struct bytes from_uid)
-{
-    return slot->subjects == NULL ? NULL : map_find(slot->subjects, from_uid);
-}
-
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid)
 {
     return slot->blocks != NULL && blocks_has(slot->blocks, slot->id, from_uid);
 }
 
-/* Returns the log index of the user's latest running job; 0: none. */
-static uint64_t last_job_index(const struct slot *slot, struct bytes from_uid)
+static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
 {
-    const struct subject *subject = subject_of(slot, from_uid);
-    return subject == NULL || subject->running_count == 0 ? 0 : subject->running[subject->running_count - 1];
+    return &msg->job_user_counts[hash64_of(from_uid, msg->ids_key) % JOB_USER_HASHES];
+}
+
+/* Returns the log index of the user's latest running job; 0: none. */
+static uint64_t last_job_index(const struct msg *msg, const struct slot *slot, struct bytes from_uid)
+{
+    /* Most senders have no job. The counts tell that without a search. */
+    if (slot->user_jobs_count == 0 || *job_user_count(msg, from_uid) == 0)
+        return 0;
+
+    for (uint32_t i = slot->user_jobs_count; i-- > 0;)
+        if (selection_has_user(slot->user_jobs[i].users->bytes, from_uid))
+            return slot->user_jobs[i].log_index;
+    return 0;
 }
 
 /*
@@ -185,7 +194,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (from_uid.len == 0 || !head->exists || is_settled(msg, head, from_uid))
         return OK;
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
-    if (last_job_index(slot, from_uid) == 0 && filter_has(msg, hash)) {
+    if (last_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
         set_settled(msg, head, from_uid);
         return OK;
     }
@@ -214,7 +223,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     if (from_uid.len == 0 || is_settled(msg, head, from_uid))
         return;
     set_settled(msg, head, from_uid);
-    uint64_t last_job = last_job_index(slot, from_uid);
+    uint64_t last_job = last_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
@@ -240,40 +249,55 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-static void enter_name(struct map **names, struct bytes name, uint64_t log_index)
+/* Call it when a list of users has entered msg->job_users (step 1), and before it leaves (step -1). */
+static void count_users(struct msg *msg, struct bytes users, int step)
 {
-    *names = *names == NULL ? map_new() : *names;
-    struct subject *old = map_find(*names, name);
-    size_t size = sizeof(*old) + (old == NULL ? 1 : old->running_count + 1) * sizeof(*old->running);
-    struct subject *subject = old == NULL ? alloc_zero(size) : alloc_resize(old, 1, size);
-    map_put(*names, name, subject);
-    subject->running[subject->running_count++] = log_index;
+    if (msg->job_user_counts == NULL)
+        msg->job_user_counts = alloc_array(JOB_USER_HASHES, sizeof(*msg->job_user_counts));
+
+    for (struct bytes name; selection_next_user(&users, &name);)
+        *job_user_count(msg, name) += (uint32_t)step;
 }
 
-static void release_name(struct map *names, struct bytes name, uint64_t log_index)
+void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
-    struct subject *subject = map_find(names, name);
-    if (subject == NULL)
-        return; /* already released: a job's row from another node may list a name twice */
+    if (row->selection.from_uid.len == 0)
+        return;
+
+    struct interned *users = intern_add(&msg->job_users, row->selection.from_uid);
+    if (users->references == 1)
+        count_users(msg, users->bytes, 1);
+    atomic_store(&msg->job_users_bytes, msg->job_users.bytes);
+
+    slot->user_jobs =
+        alloc_grow(slot->user_jobs, slot->user_jobs_count, &slot->user_jobs_capacity, sizeof(*slot->user_jobs));
+    slot->user_jobs[slot->user_jobs_count++] = (struct user_job){row->log_index, users};
+}
+
+static void drop_users(struct msg *msg, struct interned *users)
+{
+    if (users->references == 1)
+        count_users(msg, users->bytes, -1);
+    intern_drop(&msg->job_users, users);
+    atomic_store(&msg->job_users_bytes, msg->job_users.bytes);
+}
+
+void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index)
+{
     uint32_t kept = 0;
-    for (uint32_t i = 0; i < subject->running_count; i++)
-        if (subject->running[i] != log_index)
-            subject->running[kept++] = subject->running[i];
-    subject->running_count = kept;
-    if (kept == 0)
-        free(map_remove(names, name));
+    for (uint32_t i = 0; i < slot->user_jobs_count; i++)
+        if (slot->user_jobs[i].log_index == log_index)
+            drop_users(msg, slot->user_jobs[i].users);
+        else
+            slot->user_jobs[kept++] = slot->user_jobs[i];
+    slot->user_jobs_count = kept;
 }
 
-void users_begin_job(struct slot *slot, const struct row_delete_job *row)
+void users_free_jobs(struct msg *msg, struct slot *slot)
 {
-    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
-        enter_name(&slot->subjects, name, row->log_index);
-}
-
-void users_end_job(struct slot *slot, const struct row_delete_job *row)
-{
-    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);)
-        release_name(slot->subjects, name, row->log_index);
+    for (uint32_t i = 0; i < slot->user_jobs_count; i++)
+        drop_users(msg, slot->user_jobs[i].users);
+    free(slot->user_jobs);
 }
 
 enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,

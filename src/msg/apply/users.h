@@ -20,8 +20,9 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 /* Notes that a job runs, so that new messages of its users write their rows again. Call it in the order in which the
  * jobs began. */
-void users_begin_job(struct slot *slot, const struct row_delete_job *row);
-void users_end_job(struct slot *slot, const struct row_delete_job *row); /* `row` must still have its names */
+void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row);
+void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index); /* log_index: of the job's BEGIN */
+void users_free_jobs(struct msg *msg, struct slot *slot);                   /* call it before the slot is freed */
 /*
  * Removes the user rows of the job's users, for the selected channels in which they have written nothing since the job
  * began. *ret_gone: the sum of the hashes of the removed rows.

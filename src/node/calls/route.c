@@ -4,6 +4,7 @@
  *
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
  * shows whether it is applied. */
+#include "msg/jobs.h"
 #include "node/calls/state.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
@@ -60,6 +61,10 @@ static void route_propose(struct group *group, struct node_call *call)
      * memory until it is applied. */
     if (node->calls->open_bytes > 4 * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
+        return;
+    }
+    if (msg_lacks_memory_for(node->msg, blob_bytes(call->command))) {
+        waiter_finish(node, call, ERR_BUSY, "the users of the running jobs take too much memory: retry later");
         return;
     }
     /* Only the leader refuses for lack of space. A follower with a full disk still forwards appends, because the

@@ -16,6 +16,7 @@
 
 #include "base/alloc.h"
 #include "base/hash.h"
+#include "base/intern.h"
 #include "base/list.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -69,7 +70,8 @@ struct sweep {
 struct running_job {
     struct list link; /* in led_slot.searching or led_slot.clean */
     enum job_state state;
-    struct bytes id, users; /* owned; users is the from_uid of the selection */
+    struct bytes id;        /* owned */
+    struct interned *users; /* the from_uid of the selection; a reference, in delete_jobs_work.users */
     uint64_t operator_hash; /* of the name of its operator */
     bool wants_forget;      /* forget_channels of the selection */
     raft_index log_index;   /* of its BEGIN */
@@ -128,6 +130,7 @@ struct delete_jobs_work {
     /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
     bool is_time_to_end;
     struct task task;
+    struct intern_pool users; /* every slot runs the same jobs, so they share the names */
 };
 
 static struct led_slot *led_slot_of(const struct group *group)
@@ -147,13 +150,13 @@ static struct bytes copy_of(struct bytes bytes)
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
-static struct running_job *job_new(struct bytes id, const struct selection *selection,
+static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
                                    const struct delete_origin *origin, raft_index log_index, uint64_t began_ms)
 {
     struct running_job *job = alloc_zero(sizeof(*job));
     *job = (struct running_job){.state = JOB_DELETING,
                                 .id = copy_of(id),
-                                .users = copy_of(selection->from_uid),
+                                .users = intern_add(&work->users, selection->from_uid),
                                 .operator_hash = hash128_of(origin->operator_name, 0).low,
                                 .wants_forget = selection->forget_channels,
                                 .log_index = log_index,
@@ -169,34 +172,34 @@ static void plan_free(struct forget_plan **plan)
     *plan = NULL;
 }
 
-static void job_free(struct task *task, struct running_job *job)
+static void job_free(struct delete_jobs_work *work, struct running_job *job)
 {
-    if (task->job == job)
-        task->job = NULL;
+    if (work->task.job == job)
+        work->task.job = NULL;
     list_remove(&job->link);
     free((void *)job->id.data);
-    free((void *)job->users.data);
+    intern_drop(&work->users, job->users);
     free((void *)job->sweep.next.id.data);
     plan_free(&job->plan);
     free(job);
 }
 
 /* Frees the jobs of a list that began at the log index `through` or earlier. */
-static void free_jobs(struct task *task, struct list *jobs, raft_index through)
+static void free_jobs(struct delete_jobs_work *work, struct list *jobs, raft_index through)
 {
     for (struct list *at = jobs->next, *next; at != jobs; at = next) {
         next = at->next;
         if (job_at(at)->log_index <= through)
-            job_free(task, job_at(at));
+            job_free(work, job_at(at));
     }
 }
 
 /* Frees the job with this id, and returns whether the list had it. Jobs end in order, so it is usually the first. */
-static bool free_job_with_id(struct task *task, struct list *jobs, struct bytes id)
+static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, struct bytes id)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
         if (bytes_is_equal(job_at(at)->id, id)) {
-            job_free(task, job_at(at));
+            job_free(work, job_at(at));
             return true;
         }
     }
@@ -259,14 +262,16 @@ static enum err list_jobs_run(const struct group *group, struct task *task)
 /* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
 static void list_jobs_done(struct group *group, struct task *task)
 {
+    struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
-    free_jobs(task, &slot->searching, task->applied);
-    free_jobs(task, &slot->clean, task->applied);
+    free_jobs(work, &slot->searching, task->applied);
+    free_jobs(work, &slot->clean, task->applied);
     struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
         if (row->log_index <= task->applied)
-            list_append(later, &job_new(row->job, &row->selection, &row->origin, row->log_index, row->began_ms)->link);
+            list_append(later,
+                        &job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms)->link);
     }
 }
 
@@ -496,7 +501,7 @@ static void task_done(struct node_background_job *background)
     case TASK_OBSOLETE:
         break;
     case TASK_JOB_GONE:
-        job_free(task, task->job);
+        job_free(node->delete_jobs, task->job);
         break;
     case TASK_JOB_DAMAGED:
         task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
@@ -577,7 +582,7 @@ static bool share_a_user(struct bytes these, struct bytes those)
 static bool are_rows_needed(const struct led_slot *slot, const struct running_job *job)
 {
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next)
-        if (job_at(at)->wants_forget && share_a_user(job->users, job_at(at)->users))
+        if (job_at(at)->wants_forget && share_a_user(job->users->bytes, job_at(at)->users->bytes))
             return true;
     return false;
 }
@@ -648,6 +653,11 @@ static bool take_turn(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
+    if (slot->listed_term != group->term) {
+        /* This node has lost the slot since it listed these jobs. It does not see them end, so they must not stay. */
+        free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
+        free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
+    }
     if (!may_work(group))
         return false;
     if (needs_list(group)) {
@@ -732,9 +742,9 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
         slot->must_list = true;
     else if (change->step == DELETE_JOB_BEGIN)
         list_append(&slot->searching,
-                    &job_new(change->job, &change->selection, &change->origin, index, command.time_ms)->link);
-    else if (ends_job(change->step) && !free_job_with_id(&work->task, &slot->clean, change->job))
-        (void)free_job_with_id(&work->task, &slot->searching, change->job);
+                    &job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms)->link);
+    else if (ends_job(change->step) && !free_job_with_id(work, &slot->clean, change->job))
+        (void)free_job_with_id(work, &slot->searching, change->job);
 }
 
 struct delete_jobs_work *delete_jobs_new(uint32_t slots)
@@ -754,8 +764,8 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++) {
-        free_jobs(&work->task, &work->slots[i].searching, UINT64_MAX);
-        free_jobs(&work->task, &work->slots[i].clean, UINT64_MAX);
+        free_jobs(work, &work->slots[i].searching, UINT64_MAX);
+        free_jobs(work, &work->slots[i].clean, UINT64_MAX);
     }
     plan_free(&work->task.plan);
     arena_done(&work->task.arena);

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with the default options, each in a control group of 256 MiB, get the largest requests of many clients."""
+"""Nodes with the default options, each in a control group of 256 MiB, get the largest requests of many clients:
+messages, and jobs, which go to every slot."""
 import concurrent.futures
 import contextlib
 import json
@@ -11,9 +12,11 @@ from tests.lib import JSON, NO_REPLY, PATIENCE, Skip, check, wait_until
 
 TITLE = "the largest requests get no node with 256 MiB killed"
 CI_SECONDS = 0
-SECONDS = 120
+SECONDS = 240
 LIMIT = 256 << 20
 CLIENTS = 64
+SLOW = 5 * PATIENCE  # the jobs that run at one time write hundreds of MB
+SUCCESS = (200, 201, 202)
 ROOMS = [f"/v1/channels/2/room-{number}" for number in range(CLIENTS)]
 
 
@@ -53,26 +56,27 @@ def private_mib(node):
         return int(dict(line.split(":", 1) for line in file).get("RssAnon", "0").split()[0]) >> 10
 
 
-def crowd(context, nodes, name, method, target_of, body=None, headers=None):
-    """All clients repeat a request for a part of the test's time, and until one of them has succeeded."""
-    end, done, peaks = time.monotonic() + context.seconds / 8, [], [0]
+def crowd(context, nodes, name, method, target_of, body=None, headers=None, clients_count=CLIENTS):
+    """All clients repeat a request for a part of the test's time, and until one of them has succeeded. body can be a
+    function that makes a new one each time."""
+    end, done, peaks = time.monotonic() + context.seconds / 16, [], [0]
 
     def goes_on():
-        return all(node.is_running() for node in nodes) and time.monotonic() < end + (0 if done else PATIENCE)
+        return all(node.is_running() for node in nodes) and time.monotonic() < end + (0 if done else SLOW)
 
     def client(number):
         while goes_on():
-            status = None
+            status, data = None, body() if callable(body) else body
             with contextlib.suppress(*NO_REPLY):
-                status = nodes[number % len(nodes)].get(target_of(number), PATIENCE, method, body, headers)[0]
-            check(status in (None, 200, 201, 503, 504), f"{name}: status {status}")
-            if status in (200, 201):
+                status = nodes[number % len(nodes)].get(target_of(number), SLOW, method, data, headers)[0]
+            check(status in (None, *SUCCESS, 503, 504), f"{name}: status {status}")
+            if status in SUCCESS:
                 done.append(number)
             else:
                 time.sleep(context.random.uniform(0.1, 0.5))
 
-    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
-        clients = [pool.submit(client, number) for number in range(CLIENTS)]
+    with concurrent.futures.ThreadPoolExecutor(clients_count) as pool:
+        clients = [pool.submit(client, number) for number in range(clients_count)]
         while concurrent.futures.wait(clients, 0.05).not_done:
             peaks += [private_mib(node) for node in nodes if node.is_running()]
         for one in clients:
@@ -83,14 +87,62 @@ def crowd(context, nodes, name, method, target_of, body=None, headers=None):
     context.note(f"{name}: {len(done)} done, {max(peaks)} MiB")
 
 
-def run(context):
-    cluster = context.cluster(
-        3, slot_count=64, settings={"storage": {"memory_bytes": 0}, "http": {"request_timeout": "60s"}}
-    )
-    for node in cluster.nodes:
-        node.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', make_group(context, node.id) + "/cgroup.procs"])
-    for node in cluster.nodes:
-        node.wait_ready()
+def start_limited(context, nodes):
+    for node in nodes:
+        group = make_group(context, f"{node.port}-{node.boot}")
+        node.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', group + "/cgroup.procs"])
+    for node in nodes:
+        node.wait_ready(SLOW)
+
+
+def limited_cluster(context, size, slots):
+    settings = {"storage": {"memory_bytes": 0}, "http": {"request_timeout": "60s"}}
+    cluster = context.cluster(size, slot_count=slots, settings=settings)
+    start_limited(context, cluster.nodes)
+    return cluster
+
+
+def large_selector():
+    """1,000 new users, whose names have nearly the 64 KiB that a selector allows."""
+    prefix = os.urandom(30).hex()
+    return json.dumps({"from_uids": [f"{prefix}{n:04}" for n in range(1000)]}).encode()
+
+
+def large_jobs(context, size, slots):
+    cluster = limited_cluster(context, size, slots)
+    nodes, title = cluster.nodes, f"{size} x {slots} slots"
+    for _ in range(30):  # fills the memtables
+        messages = [
+            {"channel_type": 2, "channel_id": f"room-{n}", "payload": os.urandom(500).hex()} for n in range(1000)
+        ]
+        nodes[0].insist("POST", "/v1/messages:batch", {"messages": messages}, expect=200)
+
+    crowd(context, nodes, f"{title}, jobs", "POST", lambda _: "/v1/messages:delete", large_selector, JSON)
+    crowd(context, nodes, "lists", "GET", lambda _: "/v1/jobs", clients_count=4 * CLIENTS)
+    erasure = nodes[0].insist("POST", "/v1/messages:delete", {"from_uid": "ann"}, expect=202).json["id"]
+
+    for node in nodes:
+        node.kill()
+    start_limited(context, nodes)
+    crowd(context, nodes, "counts after a restart", "POST", lambda _: "/v1/messages:count", large_selector, JSON)
+
+    def has_erased():
+        """Cancels the large jobs, which would take minutes to search every slot for all their users."""
+        check(all(node.is_running() for node in nodes), f"{title}: a node ended while its jobs ran")
+        listed = nodes[0].ask("GET", "/v1/jobs?state=running", timeout=SLOW)
+        for job in listed.json["jobs"] if listed.status == 200 else ():
+            if job["kind"] == "delete_messages" and job["id"] != erasure:
+                nodes[0].ask("POST", f"/v1/jobs/{job['id']}:cancel", timeout=SLOW)
+
+        shown = nodes[0].ask("GET", f"/v1/jobs/{erasure}", timeout=SLOW)
+        return shown.status == 200 and shown.json["state"] == "done"
+
+    wait_until(has_erased, 2 * SLOW, "the erasure behind the large jobs is done", pause=1)
+    cluster.close()
+
+
+def large_messages(context):
+    cluster = limited_cluster(context, 3, 64)
     nodes, text = cluster.nodes, os.urandom(500000).hex()
     place = {"channel_type": 2, "channel_id": "room-0"}
 
@@ -130,3 +182,10 @@ def run(context):
         "the replicas are equal",
     )
     check(all(node.is_running() for node in nodes), "a node ended while it caught up")
+    cluster.close()
+
+
+def run(context):
+    large_jobs(context, 1, 256)
+    large_jobs(context, 3, 64)
+    large_messages(context)

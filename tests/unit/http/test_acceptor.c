@@ -14,7 +14,7 @@
 #include "fake_node.h"
 #include "http/http.h"
 #include "http/request/internal/address_limits.h"
-#include "http/server/inflight.h"
+#include "http/request/internal/inflight.h"
 #include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"

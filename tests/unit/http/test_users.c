@@ -6,6 +6,7 @@
 #include "client.h"
 #include "fake_node.h"
 #include "http/http.h"
+#include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"
 
@@ -150,6 +151,52 @@ START_TEST(begins_a_job_in_all_slots)
 }
 END_TEST
 
+/* Sends a selector with 1,000 users, whose names have 60 KB. */
+static int ask_many(const char *target)
+{
+    struct buf body = BUF_INIT;
+    buf_append_string(&body, "{\"from_uids\":[");
+    for (int i = 0; i < 1000; i++)
+        buf_printf(&body, "%s\"%060d\"", i == 0 ? "" : ",", i);
+    buf_append_string(&body, "]}");
+
+    int status = client_ask(&client, "POST", target, JSON, buf_string(&body));
+    buf_done(&body);
+    return status;
+}
+
+static void set_memory_limit(uint64_t bytes)
+{
+    __atomic_store_n(&http->shared.options.max_inflight_bytes, bytes, __ATOMIC_RELAXED);
+}
+
+START_TEST(the_commands_of_a_job_count_as_memory_of_its_request)
+{
+    start();
+    set_memory_limit(700000); /* enough for the body, but not for a copy for each of the 16 slots */
+    uint64_t before = fake_node_commands(node);
+    ck_assert_int_eq(ask_many("/v1/messages:delete"), 503);
+    ck_assert(client_has(&client, "Retry-After:") && client_has(&client, "'http.max_inflight_bytes'"));
+    ck_assert_uint_eq(fake_node_commands(node), before);
+
+    ck_assert_int_eq(ask_ann("delete", ""), 202);
+    set_memory_limit(2000000);
+    ck_assert_int_eq(ask_many("/v1/messages:delete"), 202);
+    stop();
+}
+END_TEST
+
+START_TEST(a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit)
+{
+    start();
+    set_memory_limit(100000); /* enough for the body, but not for what the handler makes of it */
+    ck_assert_int_eq(ask_many("/v1/messages:count"), 503);
+    ck_assert(client_has(&client, "'http.max_inflight_bytes'"));
+    ck_assert_int_eq(ask_ann("count", ""), 200);
+    stop();
+}
+END_TEST
+
 /* Returns the number of slots that a job's reply has with this text. */
 static int count_of(const char *text)
 {
@@ -255,6 +302,8 @@ END_TEST
 Suite *suite_users(void)
 {
     return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-                      a_job_that_waits_names_the_nodes, a_job_that_is_done_does_not_run_again, slots_without_a_leader,
-                      exports_can_be_resumed, a_running_job_has_no_certificate);
+                      the_commands_of_a_job_count_as_memory_of_its_request,
+                      a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit, a_job_that_waits_names_the_nodes,
+                      a_job_that_is_done_does_not_run_again, slots_without_a_leader, exports_can_be_resumed,
+                      a_running_job_has_no_certificate);
 }

@@ -2,6 +2,7 @@
 /* Many delete jobs in one slot: backpressure, lists in pages, blocks, and what the slot has proven. */
 #include <stdio.h>
 
+#include "msg/apply/users.h"
 #include "msg/jobs.h"
 #include "rig.h"
 #include "unit.h"
@@ -92,9 +93,125 @@ START_TEST(the_names_of_running_jobs_are_limited)
     while (begun < 100 && !begin(0, begun, users, false).is_busy)
         begun++;
     ck_assert_int_eq(begun, 15);
+    ck_assert(!begin(0, 100, name_of("user", 0), false).is_busy); /* an ordinary erasure */
     step(0, DELETE_JOB_CANCEL, 3);
     ck_assert(!begin(0, begun, users, false).is_busy);
     rig_close(&rig);
+}
+END_TEST
+
+START_TEST(more_slots_allow_fewer_jobs)
+{
+    int begun = 0;
+    rig_open_memory(&rig);
+    msg_free(rig.msg);
+    rig.msg = msg_new(&(struct msg_options){.store = rig.store, .slot_count = 1024});
+    while (begun < RUNNING_JOBS_MAX && !begin(0, begun, name_of("user", begun), false).is_busy)
+        begun++;
+    ck_assert_int_eq(begun, 62);
+    rig_close(&rig);
+}
+END_TEST
+
+/* Returns 1,000 users that only this job has. */
+static struct bytes users_of(int job)
+{
+    struct bytes names[SELECTION_USERS_MAX];
+    char kind[24];
+    (void)snprintf(kind, sizeof(kind), "user-of-the-job-%d", job);
+    for (int i = 0; i < SELECTION_USERS_MAX; i++)
+        names[i] = name_of(kind, i);
+    return selection_join_users(names, SELECTION_USERS_MAX, &rig.arena);
+}
+
+START_TEST(slots_share_the_users_of_a_job)
+{
+    rig_open_memory(&rig);
+    struct bytes users = users_of(0);
+    begin(0, 0, users, false);
+    begin(1, 0, users, false);
+    ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
+
+    rig_flush(&rig);
+    rig_reopen(&rig);
+    step(0, DELETE_JOB_SPREAD, 0); /* a command loads its slot */
+    step(1, DELETE_JOB_SPREAD, 0);
+    ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
+
+    step(0, DELETE_JOB_END, 0);
+    ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
+    step(1, DELETE_JOB_CANCEL, 0);
+    ck_assert_uint_eq(rig.msg->job_users.bytes, 0);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(slots_share_their_rules)
+{
+    const struct retention_rule rule = {.name = bytes_of_string("week"), .limits.max_messages = 7};
+    struct command copy = {.kind = COMMAND_RULES, .rules = {{.items = &rule, .count = 1}, .is_copy = true}};
+    rig_open_memory(&rig);
+    for (copy.rules.rules.revision = 1; copy.rules.rules.revision <= 2; copy.rules.rules.revision++) {
+        msg_result_free(rig_apply(&rig, 0, &copy));
+        msg_result_free(rig_apply(&rig, 1, &copy));
+        ck_assert_ptr_eq(rig.msg->slots[0]->rules.items, rig.msg->slots[1]->rules.items);
+        ck_assert_uint_eq(map_count(rig.msg->rule_sets.by_bytes), 1);
+    }
+    (void)rig_check(&rig, 1);
+    rig_close(&rig);
+}
+END_TEST
+
+static bool lacks_memory_for(struct command_delete_job job)
+{
+    job.job = name_of("job", 0);
+    struct blob *encoded = command_encode(&(struct command){.kind = COMMAND_DELETE_JOB, .delete_job = job});
+    bool ret = msg_lacks_memory_for(rig.msg, blob_bytes(encoded));
+    blob_unref(encoded);
+    return ret;
+}
+
+START_TEST(a_node_refuses_large_jobs_if_its_slots_have_too_many_names)
+{
+    rig_open_memory(&rig);
+    const struct command_delete_job large = {.step = DELETE_JOB_BEGIN, .selection.from_uid = users_of(0)};
+
+    /* It stands for many slots, each with other jobs. */
+    struct slot others = {0};
+    for (int i = 0; rig.msg->job_users.bytes < MSG_JOB_USERS_MAX_BYTES; i++) {
+        ck_assert(!lacks_memory_for(large));
+        users_begin_job(rig.msg, &others, &(struct row_delete_job){.log_index = i, .selection.from_uid = users_of(i)});
+    }
+    ck_assert(lacks_memory_for(large));
+
+    const struct command_delete_job small = {.step = DELETE_JOB_BEGIN, .selection.from_uid = name_of("user", 0)};
+    ck_assert(!lacks_memory_for(small));
+    ck_assert(!lacks_memory_for((struct command_delete_job){.step = DELETE_JOB_CANCEL}));
+
+    users_free_jobs(rig.msg, &others);
+    ck_assert(!lacks_memory_for(large));
+    rig_close(&rig);
+}
+END_TEST
+
+/* Every subset of names of which some are prefixes of others. */
+START_TEST(each_user_of_a_job_is_found)
+{
+    static const char *const all[] = {"a", "aa", "aab", "b", "bbbbbbbbbbbbbbbbbbbb", "c", "ca", "d"};
+    struct arena arena;
+    arena_init(&arena);
+    for (unsigned subset = 1; subset < 1u << ARRAY_LEN(all); subset++) {
+        struct bytes names[ARRAY_LEN(all)];
+        uint32_t count = 0;
+        for (size_t i = 0; i < ARRAY_LEN(all); i++)
+            if (subset >> i & 1)
+                names[count++] = bytes_of_string(all[i]);
+
+        struct bytes users = selection_join_users(names, count, &arena);
+        for (size_t i = 0; i < ARRAY_LEN(all); i++)
+            ck_assert_int_eq(selection_has_user(users, bytes_of_string(all[i])), subset >> i & 1);
+    }
+    arena_done(&arena);
 }
 END_TEST
 
@@ -168,5 +285,7 @@ END_TEST
 Suite *suite_jobs(void)
 {
     return UNIT_SUITE("jobs", 60, only_running_jobs_take_a_place, the_names_of_running_jobs_are_limited,
+                      more_slots_allow_fewer_jobs, slots_share_the_users_of_a_job, slots_share_their_rules,
+                      a_node_refuses_large_jobs_if_its_slots_have_too_many_names, each_user_of_a_job_is_found,
                       lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it);
 }

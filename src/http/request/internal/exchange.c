@@ -61,6 +61,22 @@ void exchange_keep_answers(struct exchange *ex)
     }
 }
 
+void exchange_free_answer(struct exchange *ex, struct node_call *call)
+{
+    if (call->answer == NULL)
+        return;
+
+    struct kept **link = &ex->kept;
+    while (*link != NULL && (*link)->blob != call->answer)
+        link = &(*link)->next;
+    assert(*link != NULL);
+    *link = (*link)->next;
+
+    ex->kept_bytes -= call->answer->len;
+    blob_unref(call->answer);
+    call->answer = NULL;
+}
+
 static bool reads_here(const struct node_call *call)
 {
     return call->kind == NODE_CALL_READ && call->err == OK && call->answer == NULL && call->read.queries_count > 0;
@@ -90,7 +106,7 @@ uint64_t exchange_memory(const struct exchange *ex)
 {
     uint64_t answer = ex->part_answer == NULL ? 0 : ex->part_answer->len;
     return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->part.used + ex->kept_bytes + answer +
-           ex->watch_bytes;
+           ex->watch_bytes + ex->reserved_bytes;
 }
 
 void exchange_end_part(struct exchange *ex)
@@ -113,6 +129,7 @@ void exchange_forget(struct exchange *ex)
     shrink(&ex->body_buf);
     arena_done(&ex->part);
     free_kept(ex);
+    ex->reserved_bytes = 0;
     if (ex->req.arena.used <= HTTP_KEPT_BYTES)
         return;
     struct arena before = ex->req.arena;

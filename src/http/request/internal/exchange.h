@@ -52,8 +52,9 @@ struct exchange {
     unsigned tokens_version;         /* access->version when the token was checked */
     struct kept *kept;               /* in arena; answers of other nodes, kept until the end */
     /* kept_bytes: the size of the answers in `kept`. held_bytes: this request's memory, as counted towards
-     * `http.max_inflight_bytes` (server/inflight.h) */
+     * `http.max_inflight_bytes` (inflight.h) */
     uint64_t kept_bytes, held_bytes;
+    uint64_t reserved_bytes;                                  /* see request_reserve */
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
 
     /* waiting */
@@ -111,6 +112,8 @@ void exchange_begin(struct exchange *ex, const char *target);
 void exchange_end(struct exchange *ex);
 /* Takes ownership of the answers that other nodes sent for the READ calls, until the request ends. */
 void exchange_keep_answers(struct exchange *ex);
+/* Frees the answer to one call before the request ends. */
+void exchange_free_answer(struct exchange *ex, struct node_call *call);
 /* Call this on the event loop when the calls have ended. If the request made a single small READ, tries to answer its
  * queries from cached rows, and keeps the answers for request_answer. Otherwise, if the next handler will read this
  * node's store, sets needs_disk, which moves that handler to a disk-read thread. */

@@ -4,10 +4,9 @@
  *
  * The size of a part of a stream is known only when it is written, and many are written at once. So an address can exceed
  * its share. That excess does not count against the other addresses. */
-#include "http/server/inflight.h"
+#include "http/request/internal/inflight.h"
 
 #include "http/request/limits.h"
-#include "http/server/server.h"
 
 /* Repeats if another thread has changed the address meanwhile, so that no old value stays. */
 static void update_excess(struct exchange *ex)

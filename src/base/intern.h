@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A pool that keeps one copy of equal byte strings. It is for values that every slot has, which would otherwise take
+ * their memory once for each slot. Not thread-safe. */
+#ifndef BASE_INTERN_H
+#define BASE_INTERN_H
+
+#include "base/arena.h"
+
+/* Zeroed: empty. An empty pool owns no memory. */
+struct intern_pool {
+    struct map *by_bytes; /* owned, with its values; NULL: empty */
+    uint64_t bytes;       /* the total length of the strings. They take twice that, because the map has copies */
+};
+
+struct interned {
+    struct bytes bytes; /* follows this struct in the same allocation */
+    uint32_t references;
+    /* For the holders: something that follows from the bytes, such as their decoded form, and memory for it. At first
+     * NULL and empty. */
+    void *derived;
+    struct arena arena;
+};
+
+/* Returns a new reference to the pool's copy of bytes. */
+struct interned *intern_add(struct intern_pool *pool, struct bytes bytes);
+/* Drops a reference. The last one frees the copy and its arena. interned may be NULL. */
+void intern_drop(struct intern_pool *pool, struct interned *interned);
+
+#endif
