@@ -18,8 +18,10 @@ class Cache:
     def __init__(self, path):
         self.db = sqlite3.connect(path, isolation_level=None)
         self.db.executescript(
-            "PRAGMA secure_delete = ON; CREATE TABLE IF NOT EXISTS copies (channel PRIMARY KEY, copy)"
+            "PRAGMA secure_delete = ON; PRAGMA temp_store = MEMORY;"
+            "CREATE TABLE IF NOT EXISTS copies (channel PRIMARY KEY, copy)"
         )
+        self.must_scrub = True  # the last run may have been killed before it has scrubbed
 
     def channels(self):
         return [channel for channel, in self.db.execute("SELECT channel FROM copies ORDER BY channel")]
@@ -30,6 +32,14 @@ class Cache:
 
     def __setitem__(self, channel, copy):
         self.db.execute("REPLACE INTO copies VALUES (?, ?)", (channel, json.dumps(copy)))
+        self.must_scrub = True
+
+    def scrub(self):
+        """Leaves no deleted text in the file. Even with secure_delete, pages can keep old copies of rows that were
+        moved. This rewrites the file, which suits a cache of the newest messages."""
+        if self.must_scrub:
+            self.db.execute("VACUUM")
+        self.must_scrub = False
 
 
 def text_of(message):
@@ -47,6 +57,8 @@ def main(path=None, command=None, *names):
             lethe.sync(cache, [*cache.channels(), *names], newest=50, wait=wait)
         except LetheError as error:
             fault = f"the cache is not up to date: {error}"
+        cache.scrub()
+
         for channel in cache.channels():
             copy = cache.get(channel)
             if command != "read":
