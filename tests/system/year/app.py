@@ -101,6 +101,7 @@ class App:
         copies = {channel: messages_of(cache.get(channel)) for channel in cache.channels()}
         for channel in set(copies) - set(channels):
             cache.db.execute("DELETE FROM copies WHERE channel = ?", (channel,))
+        cache.scrub()
         return copies
 
     def update_index(self, consumer, prefix):

@@ -5,7 +5,6 @@ import concurrent.futures
 import glob
 import os
 import shutil
-import time
 import types
 
 from tests.lib import PATIENCE, Failure, check, equal, wait_until
@@ -13,7 +12,7 @@ from tests.lib.dump import dump
 from tests.lib.processes import measure, processor_seconds
 
 from .alerts import Alerts
-from .model import DAY, LIMIT_S, MARK, marks_in
+from .model import DAY, MARK, marks_in
 from .trends import Trends
 
 BACKUP_DAYS = 8  # the schedule keeps a week of full backups
@@ -84,7 +83,7 @@ class Auditor:
 
     # ---- files -----------------------------------------------------------------------------------
     def check_nodes(self):
-        """No file has what was certified, or what was deleted more than a day ago. No alert fires, so no purge is late."""
+        """No file has what was certified, or was deleted more than a day ago. No alert fires, so no purge is late."""
         for node in self.site.nodes:
             found = marks_in(node.data_dir)
             check(not self.overdue(found), f"{node.name} has what is gone: {shortened(self.overdue(found))}")
@@ -199,7 +198,9 @@ class Auditor:
         with node.connect(PATIENCE) as connection:
             for name, (method, target, body) in PROBES.items():
                 before = spent()
-                statuses = [connection.ask(method, target, body, node.with_token({})).status for _ in range(PROBE_REQUESTS)]
+                statuses = [
+                    connection.ask(method, target, body, node.with_token({})).status for _ in range(PROBE_REQUESTS)
+                ]
                 check(set(statuses) <= {200, 201, 503, 504}, f"{method} {target}: {statuses}")
                 if max(statuses) < 300:  # or else an election has disturbed it
                     costs[f"CPU us: {name}"] = (spent() - before) / PROBE_REQUESTS * 1e6

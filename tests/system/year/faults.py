@@ -13,7 +13,16 @@ from .model import LIMIT_S
 class Faults:
     def __init__(self, life):
         self.life, self.site, self.random = life, life.site, life.random
-        self.kinds = [self.kill, self.cut, self.pause, self.full_sync, self.restart, self.lag, self.transfer, self.upkeep]
+        self.kinds = [
+            self.kill,
+            self.cut,
+            self.pause,
+            self.full_sync,
+            self.restart,
+            self.lag,
+            self.transfer,
+            self.upkeep,
+        ]
         self.deck = None
 
     def add_disk_faults(self):

@@ -12,7 +12,7 @@ import re
 import shutil
 import ssl
 
-from tests.lib import LETHECTL, LETHED, NEXT, ROOT, Failure, Node, check, free_port, run
+from tests.lib import LETHECTL, LETHED, ROOT, Failure, Node, check, free_port, run
 from tests.lib.guides import YOURS, blocks_of, in_terminal, places_of, stop_at_failure
 from tests.lib.proxy import Proxy
 

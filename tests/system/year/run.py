@@ -120,7 +120,10 @@ class Life:
         if self.problems:
             raise self.problems[0]
         for node in self.site.machines:
-            check(node.is_running() or not node.must_run, f"{node.name} exited with {node.process and node.process.returncode}")
+            check(
+                node.is_running() or not node.must_run,
+                f"{node.name} exited with {node.process and node.process.returncode}",
+            )
 
     # ---- known faults ----------------------------------------------------------------------------
     def skip(self, expectation, reason):
@@ -227,8 +230,8 @@ class Life:
 
     # ---- the calendar ----------------------------------------------------------------------------
     def plan(self):
-        """Returns [(day, chapter)]. A whole year has its chapters early, so that db1 then runs long enough for a leak to
-        show. Only a rotation can come before the cluster has three nodes."""
+        """Returns [(day, chapter)]. A whole year has its chapters early, so that db1 then runs long enough for a leak
+        to show. Only a rotation can come before the cluster has three nodes."""
         later = [chapters.lose_a_volume, chapters.upgrade, chapters.restore, chapters.absence, chapters.wrong_delete]
         later += [chapters.grow_to_five_and_back] * (self.days >= WHOLE_DAYS)
         order = [chapters.grow_from_one, *self.random.sample(later, len(later))]
@@ -276,7 +279,9 @@ class Life:
 
     def report_progress(self, seconds):
         steps = sum(self.counts()[name] for name in STEPS)
-        print(f"     day {self.today}: {steps} steps, {len(self.certificates)} certificates, {seconds:.0f} s", flush=True)
+        print(
+            f"     day {self.today}: {steps} steps, {len(self.certificates)} certificates, {seconds:.0f} s", flush=True
+        )
 
     def judge(self):
         """What only the whole life shows."""
@@ -342,7 +347,9 @@ def start_again_in(folder):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--seed", default=str(random.randrange(1, 1000000)), help="seed of all choices (default: random)")
+    parser.add_argument(
+        "--seed", default=str(random.randrange(1, 1000000)), help="seed of all choices (default: random)"
+    )
     parser.add_argument("--days", type=int, default=365, help="length of the life (default: 365)")
     options = parser.parse_args()
 

@@ -85,7 +85,12 @@ class Tenant:
         os.mkdir(self.folder)
         words = [CLIENT_PYTHON, os.path.join(HERE, "app.py"), self.folder]
         if language == "node":
-            words = ["node", os.path.join(HERE, "app.mjs"), self.folder, os.path.join(life.folder, "client", "index.js")]
+            words = [
+                "node",
+                os.path.join(HERE, "app.mjs"),
+                self.folder,
+                os.path.join(life.folder, "client", "index.js"),
+            ]
         self.words, self.language, self.app = words, language, None
 
         self.chats = [self.new_room(f"chat-{number}", max_age=MAX_AGE) for number in range(3)]
@@ -190,7 +195,9 @@ class Tenant:
         return {"from_uid": message.sender, "client_msg_no": message.mark.partition("~")[2]}
 
     def send(self, room, message, ttl=None):
-        sent = self.app("send", room.channel, message.payload(), **self.options_of(message), **({"ttl": ttl} if ttl else {}))
+        sent = self.app(
+            "send", room.channel, message.payload(), **self.options_of(message), **({"ttl": ttl} if ttl else {})
+        )
         if ttl:
             message.due, message.has_ttl = sent["timestamp"] / 1000 + ttl, True
         room.add([(sent, message)])
@@ -336,7 +343,11 @@ class Tenant:
         if form == "keep":
             return ("clear", room.channel), {"keep": len(shown) - 2}, [one["message_seq"] for one in shown[:2]]
         limit = shown[0]["timestamp"] + 1
-        return ("delete_before", room.channel, limit), {}, [one["message_seq"] for one in shown if one["timestamp"] < limit]
+        return (
+            ("delete_before", room.channel, limit),
+            {},
+            [one["message_seq"] for one in shown if one["timestamp"] < limit],
+        )
 
     # ---- reads -----------------------------------------------------------------------------------
     def read(self, room):
@@ -546,7 +557,7 @@ class Tenant:
             self.import_first()
 
     def run_import(self, lines):
-        """After an interruption, the guide says to repeat the command. Messages that were deleted make it exit with 1."""
+        """After an interruption, the guide says to repeat the command. It also exits with 1 for deleted messages."""
         path = os.path.join(self.life.folder, self.name + ".ndjson")
         with open(path, "w", encoding="utf-8") as file:
             file.writelines(json.dumps(line) + "\n" for line in lines)
@@ -604,7 +615,9 @@ class Tenant:
             self.fetch_certificates()
             return not self.erasures
 
-        wait_until(has_certificates, LIMIT_S, f"{self.name} has the certificates of {[one.id for one in self.erasures]}", 0.3)
+        wait_until(
+            has_certificates, LIMIT_S, f"{self.name} has the certificates of {[one.id for one in self.erasures]}", 0.3
+        )
         self.sync_device("phone")
         self.check_screen()
 

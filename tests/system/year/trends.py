@@ -53,6 +53,8 @@ class Trends:
             months = collections.defaultdict(list)
             for day, value in by_day.items():
                 months[int(day / 30.5)].append(value)
-            cells = [f"{statistics.median(months[at]):7.0f}" if at in months else "      -" for at in range(max(months) + 1)]
+            cells = [
+                f"{statistics.median(months[at]):7.0f}" if at in months else "      -" for at in range(max(months) + 1)
+            ]
             lines.append(f"     {name:28}" + "".join(cells))
         return "\n".join(lines)
