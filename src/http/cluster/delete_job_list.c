@@ -48,7 +48,7 @@ static void note_unknown(struct request *req, struct delete_job_listing *listing
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    const struct delete_job_listing *listing = (const struct delete_job_listing *)scan;
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
     struct request *req = listing->reading.req;
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
@@ -56,7 +56,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     if (!access_is_unlimited(req))
         ret->jobs.operator_name = bytes_of_string(req->caller.name);
     if (listing->source == MSG_JOBS_OPEN) {
-        ret->jobs.consumers = job_parts_progress(req, &listing->consumers, slot);
+        ret->jobs.consumers = job_parts_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
     }
 }
@@ -171,7 +171,6 @@ static void candidates_found(struct request *req)
         listing->ids[i] = listing->candidates[i].id;
     listing->reading.ids = listing->ids;
     listing->reading.count = listing->count;
-    listing->reading.consumers = &listing->consumers;
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, jobs_read);
 }
@@ -229,6 +228,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
     }
     struct delete_job_listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
     listing->reading.req = req;
+    listing->reading.consumers = &listing->consumers;
     listing->list = list;
     listing->source = source_for(list);
     confirmations_ask(req, consumers_read);

@@ -9,10 +9,15 @@
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-const struct consumer_progress *job_parts_progress(struct request *req, const struct consumers *consumers,
-                                                   uint32_t slot)
+const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot)
 {
-    struct consumer_progress *progress = arena_alloc(&req->arena, consumers->count * sizeof(*progress) + 1);
+    struct request *req = reading->req;
+    const struct consumers *consumers = reading->consumers;
+    if (reading->progress == NULL)
+        reading->progress =
+            arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * consumers->count + 1) * sizeof(*reading->progress));
+
+    struct consumer_progress *progress = &reading->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * consumers->count];
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i].stated, node_history(http_node(req->http)), slot);
     return progress;
@@ -20,13 +25,13 @@ const struct consumer_progress *job_parts_progress(struct request *req, const st
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    const struct job_reading *reading = (const struct job_reading *)scan;
+    struct job_reading *reading = (struct job_reading *)scan;
     (void)limit;
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->count}};
     if (reading->consumers != NULL) {
-        ret->jobs.consumers = job_parts_progress(reading->req, reading->consumers, slot);
+        ret->jobs.consumers = job_parts_progress(reading, slot);
         ret->jobs.consumers_count = reading->consumers->count;
     }
 }

@@ -30,13 +30,13 @@ struct job_reading {
     struct node_call fault; /* the call of the first such slot */
     struct job_sum *sums;   /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
+    struct consumer_progress *progress; /* in the arena; see job_parts_progress. May be NULL */
 };
 
 /* Reads the jobs with the ids in the struct job_reading at req->state, and then runs next. */
 void job_parts_read(struct request *req, request_handler *next);
-/* Returns the progress of the consumers in one slot, for a query. They are in the request's arena. */
-const struct consumer_progress *job_parts_progress(struct request *req, const struct consumers *consumers,
-                                                   uint32_t slot);
+/* Returns the progress of reading->consumers in one slot, for a query. The next group of slots reuses its memory. */
+const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot);
 
 uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
 uint32_t job_sum_finished(const struct job_sum *job); /* the number of slots in which it is done or held */

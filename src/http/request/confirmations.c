@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "http/request/access.h"
+#include "http/request/internal/exchange.h"
 #include "sys/clock.h"
 #include "text/jtree.h"
 #include "text/times.h"
@@ -20,6 +21,7 @@ void confirmations_ask(struct request *req, request_handler *next)
     req->call.read.queries_count = 1;
     /* A request can wait longer than its timeout, so each call gets its own deadline. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    req->is_long = true; /* otherwise the event loop would read the answer ahead, into the request's arena */
     request_wait_calls(req, &req->call, 1, next);
 }
 
@@ -31,20 +33,13 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t cluster, con
     return !deletes->is_incomplete;
 }
 
-enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
-                            struct why *why)
+static void compare(struct request *req, const struct consumers *consumers, const struct confirmable *deletes,
+                    struct confirmations *ret)
 {
-    struct msg_answer answer;
-    *ret = (struct confirmations){.count = 0};
-    if (req->call.err != OK)
-        return why_set(why, req->call.err, "the consumers cannot be read from slot 0: %s", req->call.why.text);
-    enum err err = request_answer(req, &req->call, 0, &answer, why);
-    if (err != OK)
-        return err;
     ret->is_known = true;
     ret->is_confirmed = !deletes->is_incomplete;
-    for (uint32_t i = 0; i < answer.consumers.count; i++) {
-        const struct consumer *consumer = &answer.consumers.items[i].stated;
+    for (uint32_t i = 0; i < consumers->count; i++) {
+        const struct consumer *consumer = &consumers->items[i].stated;
         struct selection filter = consumer_filter(consumer);
         if (!consumer_filter_meets(filter, &deletes->selection))
             continue;
@@ -54,7 +49,26 @@ enum err confirmations_take(struct request *req, const struct confirmable *delet
         item->is_visible = access_check_selection(req, &filter, NULL) == OK;
         ret->is_confirmed &= item->is_confirmed;
     }
-    return OK;
+}
+
+enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
+                            struct why *why)
+{
+    *ret = (struct confirmations){.count = 0};
+    if (req->call.err != OK)
+        return why_set(why, req->call.err, "the consumers cannot be read from slot 0: %s", req->call.why.text);
+
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = node_answer(http_node(req->http), &req->call, 0, &arena, &answer, why);
+    if (err == OK)
+        compare(req, &answer.consumers, deletes, ret);
+
+    /* The answer has a cursor for each consumer and slot, and a request that waits reads it many times. */
+    arena_done(&arena);
+    exchange_free_answer(exchange_of(req), &req->call);
+    return err;
 }
 
 json_t *confirmations_json(const struct confirmations *sum)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Consumers: their cursors, what they have confirmed, and who may see and change them."""
 import base64
+import concurrent.futures
 import contextlib
 import http.client
 import json
@@ -251,6 +252,24 @@ def test_bad_consumers(_daemon):
         check("64 consumers" in put(client, "new", 409)["detail"], "the limit")
         put(client, "c63")
         equal(len(client.get("/v1/consumers", expect=200).json["consumers"]), 64)
+
+
+def test_requests_for_jobs_do_not_grow_with_each_reading(_daemon):
+    it = Guarded("--cluster-slot-count", "1024", "--http-max-inflight-bytes", "8MiB")
+    it.tokens["all"] = make_token("all", "read,delete", it.file)
+    with it, concurrent.futures.ThreadPoolExecutor() as pool:
+        cursor = cursor_now(it.daemon, token=it.tokens["all"], start="now")
+        for number in range(64):
+            it.ask("all", "PUT", f"/v1/consumers/c{number}", {"cursor": cursor}, expect=200)
+        job = it.ask("all", "POST", "/v1/messages:delete", {"from_uid": "ann"}, expect=202).json["id"]
+
+        # Each poll reads 512 KiB of cursors, and the list sends each slot the progress of all consumers. A request
+        # that is alone may exceed the limit, so several run at once.
+        target = f"/v1/jobs/{job}?wait_for=confirmed&wait=4s"
+        waiting = [pool.submit(it.ask, "all", "GET", target, expect=200) for _ in range(3)]
+        while concurrent.futures.wait(waiting, 0.5).not_done:
+            equal(len(it.ask("all", "GET", "/v1/jobs?state=open", expect=200).json["jobs"]), 1)
+        equal([one.result().json["confirmed_everywhere"] for one in waiting], [False] * 3)
 
 
 def test_tokens_and_consumers(_daemon):
