@@ -14,7 +14,6 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
-#include "store/sizes.h"
 #include "store/rocks.h"
 #include "sys/clock.h"
 #include "sys/failpoint.h"

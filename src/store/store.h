@@ -425,7 +425,16 @@ struct store_stats {
     uint64_t immutable_memtables;
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
+/* Lists all files of the database, which takes too long for a thread that writes depend on. */
 void store_stats(struct store *store, struct store_stats *ret);
+
+/* The members of struct store_stats that tell how full the disk is. store_get_sizes lists no files. */
+struct store_sizes {
+    uint64_t live_sst_bytes, written_bytes;
+    uint64_t disk_free_bytes, disk_total_bytes;
+};
+struct store_sizes store_get_sizes(struct store *store);
+
 /* Sets the reserve: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
 /* Returns whether the reserve (store_keep_free) would stay free after writing `bytes` of rows and flushing all rows

@@ -19,7 +19,6 @@
 #include "node/health/alarm.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
-#include "store/sizes.h"
 #include "sys/log.h"
 #include "wire/command.h"
 
