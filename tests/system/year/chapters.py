@@ -218,19 +218,20 @@ def wrong_delete(life):
     tenant, auditor = life.random.choice(life.tenants), life.auditor
     room = tenant.archive  # nothing expires there
     file = room.messages[tenant.do_file(room)].file
+    unwanted = tenant.send(room, tenant.new_message(tenant.name))
     leaver = tenant.any_user()
     tenant.fill(room, 2, leaver)
-    life.cron.run_all()
     life.ordinary_day(tenants=[other for other in life.tenants if other is not tenant])
 
-    # Today's full backup is written. Then come new messages, the mistake, an erasure, and the next runs of cron.
+    # Today's full backup is written. A delete and a new message follow, and a differential backup has both.
+    tenant.app("delete", room.channel, unwanted)
+    deleted_on_purpose = set(room.remove([unwanted]))
     old = {message.mark for message in room.messages.values() if message.sender != leaver}
     erased = {room.messages[seq].mark for seq in room.written_by(leaver)}
     new = room.messages[tenant.send(room, tenant.new_message(tenant.name))].mark
-    deleted_on_purpose = room.remove([seq := next(seq for seq in room.certain() if room.messages[seq].mark in old)])
-    tenant.app("delete", room.channel, seq)
     life.cron.run_frequent()
 
+    # Before anyone notices the mistake, a user is erased, the files are swept, and cron runs again.
     mistake = tenant.app("clear", room.channel)["delete_id"]
     room.remove(room.messages)
     tenant.fill(room, 1, tenant.name)  # "Where is everything?"
@@ -242,8 +243,8 @@ def wrong_delete(life):
 
     sources = auditor.full_backups()[-1], life.site.path("backups", "newest.diff")
     found = set(auditor.restored_marks(*sources, flags=("--undo", mistake)))
-    check(not found & set(deleted_on_purpose), "the undo brings back a message that was deleted on purpose")
-    equal(old - set(deleted_on_purpose) - found, set(), "what the undo has not brought back")
+    check(not found & deleted_on_purpose, "the undo brings back a message that was deleted on purpose")
+    equal(old - found, set(), "what the undo has not brought back")
     with life.known_fault("an undo brings back the messages of the day"):
         check(new in found, "the schedule has replaced the only differential backup that had them")
     with life.known_fault("an undo brings back nothing of a person who was erased later"):

@@ -32,6 +32,9 @@ class Message:
     file: dict | None = None
     version: int = 1
 
+    def has_passed_ttl(self):
+        return self.has_ttl and self.due <= time.time()
+
     def payload(self):
         text = payload_of(self.mark)
         return {"text": text, "file": self.file} if self.file else text
@@ -113,8 +116,7 @@ class Room:
             self.expect(got == wanted, f"{where} has {got} as message {seq}, not {wanted}")
 
         def may_lack(seq):
-            message = self.messages[seq]
-            return self.is_due(seq) or (hides_ttls and message.has_ttl and message.due <= time.time())
+            return self.is_due(seq) or (hides_ttls and self.messages[seq].has_passed_ttl())
 
         lost = {seq: message.mark for seq, message in missing.items() if not may_lack(seq)}
         self.expect(not lost, f"{where} has lost the messages {lost}")

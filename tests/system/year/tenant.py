@@ -13,7 +13,6 @@ import random
 import time
 
 from tests.lib import PATIENCE, Failure, check, equal, wait_until
-from tests.lib.checks import Timeout
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.clients.drivers import ProcessDriver, typescript_options
 
@@ -48,7 +47,7 @@ TABLET_DAYS = 33  # the tablet is offline in between
 
 @dataclasses.dataclass
 class Erasure:
-    """What waits for its certificate. `id` is that of a job or of a delete. marks: what no file may have then."""
+    """An erasure that waits for its certificate. marks: what no file may have when it has got that."""
 
     kind: str  # "job" or "delete"
     id: str
@@ -100,7 +99,6 @@ class Tenant:
         self.imported = None  # (Room, the lines of its file)
         self.hold, self.erasures = None, []
         self.sent_today = []  # (room, seq, Message) for retries
-        self.guests = set()
         self.unswept = set()  # the objects that the last sweep has left, although their messages were gone
 
     def new_room(self, name, **limits):
@@ -255,7 +253,6 @@ class Tenant:
     def do_guest(self):
         """A person writes once, and is never erased."""
         guest = self.new_mark("guest")
-        self.guests.add(guest)
         self.life.graves.add([guest])
         self.send(self.random.choice(self.chats), self.new_message(guest), TTLS[0])
 
@@ -409,33 +406,23 @@ class Tenant:
 
     def update_index(self):
         """A feed can be a few seconds behind, so a difference counts only if it lasts."""
+        end = time.monotonic() + PATIENCE
+        while difference := self.difference_in_index(self.app("update_index", self.consumer, self.prefix)):
+            check(time.monotonic() < end, f"the index of {self.name} {difference}")
+            time.sleep(0.2)
 
-        def is_right():
-            rooms = {room.channel: room for room in self.rooms()}
-            shown = collections.defaultdict(list)
-            for channel, seq, text in rows:
-                message = rooms[channel].messages.get(seq) if channel in rooms else None
-                check(message and text.startswith(message.mark), f"the index has {text[:40]} as {channel} {seq}")
-                shown[channel].append(seq)
-            for channel, room in rooms.items():
-                # The example removes what has a ttl by its own clock.
-                lost = [seq for seq in room.certain() if seq not in shown[channel] and not room.messages[seq].has_ttl]
-                check(not lost, f"the index lacks the messages {lost} of {channel}")
-            return True
+    def difference_in_index(self, rows):
+        """rows: [channel, seq, text]. Returns a text, or None if the index is right."""
+        expected = {(room.channel, seq): message for room in self.rooms() for seq, message in room.messages.items()}
+        for channel, seq, text in rows:
+            message = expected.pop((channel, seq), None)
+            if not message or not text.startswith(message.mark):
+                return f"has {text[:40]} as {channel} {seq}"
 
-        def is_updated():
-            rows[:] = self.app("update_index", self.consumer, self.prefix)
-            try:
-                return is_right()
-            except Failure as difference:
-                differences[:] = [difference]
-                return False
-
-        rows, differences = [], []
-        try:
-            wait_until(is_updated, PATIENCE, f"the index of {self.name} is right", 0.2)
-        except Timeout:
-            raise differences[0] from None
+        # The example removes a message with a ttl by its own clock, also if a hold keeps it.
+        certain = {(room.channel, seq) for room in self.rooms() for seq in room.certain()}
+        lost = [key for key, one in expected.items() if key in certain and not one.has_passed_ttl()]
+        return f"lacks {lost}" if lost else None
 
     def check_screen(self):
         def is_right():
