@@ -475,6 +475,12 @@ END_TEST
 /* Moves the new rows into one table of the level below level 0. The size limit of that level decides which one it is. */
 static void flush_to_level(struct fixture *f, int level, const char *limit_bytes)
 {
+    /* When a compaction ends, RocksDB computes the levels from the options with which it began. The release of a
+     * snapshot starts one. */
+    struct rocks *rocks = rocks_of(f->store->engine);
+    unit_wait_for(rocks_property(rocks, "rocksdb.compaction-pending") == 0 &&
+                  rocks_property(rocks, "rocksdb.num-running-compactions") == 0);
+
     set_option(f, "max_bytes_for_level_base", limit_bytes);
     set_option(f, "target_file_size_base", "100000000");
     set_option(f, "level0_file_num_compaction_trigger", "1");
