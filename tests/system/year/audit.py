@@ -185,6 +185,13 @@ class Auditor:
             check(held.slots[slot]["fits"], f"slot {slot} of {node.name} does not match its digest")
             counts.update({kind: len(rows) for kind, rows in kinds.items()})
 
+        # A forgotten room leaves one row for good, a deleted range under the hash of its name (docs/limits.md).
+        ranges = [row for slot in held.rows for row in held.of(slot, "deleted")]
+        forgotten = sum(row["channel_id"].startswith("\x01") for row in ranges)
+        rooms = sum(tenant.ended_rooms + len(tenant.rooms()) for tenant in self.life.tenants)
+        check(forgotten <= rooms, f"there were {rooms} rooms, but {forgotten} rows are of forgotten ones")
+        counts["deleted"] -= forgotten
+
         tables = sum(map(os.path.getsize, glob.glob(os.path.join(copy, "db", "*.sst"))))
         return {"KiB of tables": tables / 2**10, **{f"rows: {kind}": count for kind, count in counts.items()}}
 

@@ -161,7 +161,7 @@ class Site:
     def shell_on(self, host):
         """The words that start a shell in the folder of a machine."""
         folder = os.path.join(self.folder, host)
-        variables = [f"HOME={folder}", f"MACHINE={folder}", f"MACHINES={self.folder}"]
+        variables = [f"HOME={folder}", f"MACHINE={folder}", f"SITE={self.folder}"]
         return ["env", "-C", folder, *variables, f"PATH={folder}/bin:{self.stand_ins}:{os.environ['PATH']}", "bash"]
 
     def type_in(self, host, commands, state=None):

@@ -98,6 +98,7 @@ class Tenant:
         self.directs = {}  # user: her own room, which has her name
         self.imported = None  # (Room, the lines of its file)
         self.hold, self.erasures = None, []
+        self.ended_rooms = 0
         self.sent_today = []  # (room, seq, Message) for retries
         self.unswept = set()  # the objects that the last sweep has left, although their messages were gone
 
@@ -441,6 +442,7 @@ class Tenant:
 
     def erase_user(self, user, block=False):
         direct = self.directs.pop(user, None)
+        self.ended_rooms += bool(direct)
         scope = {"prefix": self.prefix} if self.is_limited else {}
         job = self.app("start_delete", user, **scope, erase=True, forget_channels=True, block=block)
         erasure = Erasure("job", job["job_id"], [user], job["salt"], user=user, is_blocked=block)
@@ -588,6 +590,7 @@ class Tenant:
         self.erasures.append(Erasure("job", job["job_id"], marks, job["salt"], names, rooms=(room.channel,)))
         self.until(lambda: not self.app("history", room.channel), f"{room.channel} is empty")
         self.imported = None
+        self.ended_rooms += 1
         self.counts["second import"] += 1
 
     # ---- audits ----------------------------------------------------------------------------------

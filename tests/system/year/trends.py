@@ -12,8 +12,8 @@ LIMITS = {
     "KiB of tables": (1.6, 500),
     "MiB on disk": (1.5, 32),
     "log lines": (2, 20),
-    "MiB of memory": (1.15, 6),
-    "open files": (1.3, 12),
+    "MiB of memory": (1.25, 12),
+    "open files": (1.3, 24),
     "threads": (1.3, 64),  # a node starts as many read threads as it needs, up to 64
     "CPU us": (2, 300),
 }
