@@ -45,6 +45,7 @@ static struct {
     struct loaded_module modules[MODULES_MAX];
     size_t modules_count;
     const char *const *(*exception_type)(void); /* of the C++ library; returns a std::type_info, or NULL */
+    void *main_stack;                           /* the main thread keeps it until the process ends */
 } process;
 
 /* Why this thread aborts, if that is known. */
@@ -357,7 +358,7 @@ bool crash_install(const char *program, const char *version)
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
     take_exceptions();
-    (void)crash_enter_thread(); /* the main thread keeps its stack until the process ends */
+    process.main_stack = crash_enter_thread();
 
     /* The unwinder sets itself up at its first use, which must not be in the handler. Outside a handler, this walk
      * writes nothing. */
