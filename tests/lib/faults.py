@@ -34,10 +34,12 @@ def flip(path, at, bit=0):
 
 def kill_and_lose_rows(node):
     """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone. The node may
-    have synced rows by chance, so this also clears that number in the promise file, as a torn write does."""
+    have synced rows by chance, so this also clears that number in the promise file, as a torn write does.
+
+    A flush syncs the older files of the write-ahead log, so they stay. One of them has the batches that came between
+    the flushes of the two column families."""
     node.kill()
-    for path in files_of(node.data_dir):
-        os.truncate(path, 0)
+    os.truncate(files_of(node.data_dir)[-1], 0)
     with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
         promise.seek(3584)  # see src/store/promise.c
         promise.write(bytes(8))
