@@ -13,6 +13,15 @@
 #include "store/ttl.h"
 #include "sys/file.h"
 
+/* Whether RocksDB has no flush or compaction to do. */
+static bool is_idle(struct fixture *f)
+{
+    struct rocks *rocks = rocks_of(f->store->engine);
+    return rocks_property_sum(rocks, "rocksdb.compaction-pending") == 0 &&
+           rocks_property(rocks, "rocksdb.num-running-flushes") == 0 &&
+           rocks_property(rocks, "rocksdb.num-running-compactions") == 0;
+}
+
 /* Whether a purge only waits for RocksDB to delete files, which it does in the background. */
 static bool waits_for_deletion(struct fixture *f, const char *kept)
 {
@@ -177,8 +186,9 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     if (_i == 1)
         snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.manifest);
 
-    /* RocksDB may still be deleting files after the last flush, and then takes this one too. This loop needs the
-     * first answer of the store: the helper would wait until the table is gone again. */
+    /* RocksDB looks for unused files at the end of each flush and compaction, so the table returns after the last one.
+     * A deletion that it has queued can still take the table, and then the loop repeats. */
+    unit_wait_for(is_idle(&f));
     const char *obstacle;
     do {
         ck_assert_int_eq(count_left(&f, &gone), 0);
@@ -477,9 +487,7 @@ static void flush_to_level(struct fixture *f, int level, const char *limit_bytes
 {
     /* When a compaction ends, RocksDB computes the levels from the options with which it began. The release of a
      * snapshot starts one. */
-    struct rocks *rocks = rocks_of(f->store->engine);
-    unit_wait_for(rocks_property(rocks, "rocksdb.compaction-pending") == 0 &&
-                  rocks_property(rocks, "rocksdb.num-running-compactions") == 0);
+    unit_wait_for(is_idle(f));
 
     set_option(f, "max_bytes_for_level_base", limit_bytes);
     set_option(f, "target_file_size_base", "100000000");
