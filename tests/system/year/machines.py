@@ -35,8 +35,8 @@ OPTIONS = {
 
 def localized(commands):
     """Replaces the paths that only root can write."""
-    commands = commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
-    return re.sub(r"(?<=[ :])/(etc|var)/", r"\1/", commands)
+    commands = re.sub(r"(?<=[ :])/(etc|var)/", r"\1/", commands)
+    return commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
 
 
 class Machine(Node):
