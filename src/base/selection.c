@@ -70,7 +70,7 @@ bool selection_has_user(struct bytes users, struct bytes name)
         size_t start = users.len / 2;
         while (start > 0 && users.data[start - 1] != SELECTION_SEPARATOR)
             start--;
-        struct bytes later = bytes_of(users.data + start, users.len - start), middle;
+        struct bytes later = bytes_of(users.data + start, users.len - start), middle = BYTES_NONE;
         selection_next_user(&later, &middle);
 
         int order = bytes_compare(name, middle);
