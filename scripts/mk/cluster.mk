@@ -28,7 +28,7 @@ $(BUILD)/tools/preload.so $(BUILD)/tools/year.so: tests/lib/tools/clock.c
 	@mkdir -p $(@D)
 	$(say) CC $@
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
-	    -fPIC -shared -o $@ $^ -ldl
+	    -fPIC -shared -o $@ $(filter-out %/clock.c,$^) -ldl
 
 .PHONY: cluster cluster-run soak cluster-checkers failpoints cluster-tools
 cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/year.so next

@@ -6,6 +6,8 @@
  * The monotonic clock never moves, because programs take their timeouts from it. So if both offsets rise together,
  * a program sees what it would see after its machine was suspended.
  *
+ * preload.c and hosts.c include this file, so that each of these libraries compiles from one file.
+ *
  * Thread: any. */
 #include <dlfcn.h>
 #include <fcntl.h>

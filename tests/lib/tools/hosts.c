@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets a program into which it is preloaded reach db1.example.org to db9.example.org, the machines of the guides. It
- * needs no privileges, because the servers really listen on free ports of 127.0.0.1.
+ * needs no privileges, because the servers really listen on free ports of 127.0.0.1. It includes clock.c too.
  *
  * The name dbN.example.org resolves to 127.77.0.N. A connection to port P of that address goes to the port that the
  * variable PRELOAD_ROUTE_N_P names, and is refused if there is no such variable. Each process can have its own routes,
@@ -18,6 +18,8 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "clock.c"
 
 enum { NETWORK = 127 << 24 | 77 << 16, HOST_MASK = 0xff };
 

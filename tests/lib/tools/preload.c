@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A library for LD_PRELOAD that makes calls of a daemon fail. It is linked with clock.c, which moves its clocks. The
+/* A library for LD_PRELOAD that makes calls of a daemon fail. It includes clock.c, which moves its clocks. The
  * test controls it through the file PRELOAD_CONTROL, which both map; changes apply at once. Without that variable it
  * does nothing.
  *
@@ -23,6 +23,8 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "clock.c"
 
 enum kind { OPENS, ALLOCATIONS, THREADS, KINDS };
 
