@@ -63,7 +63,9 @@ enum {
     /* Commands in flight when one request writes to all slots. Far below `node.queue_max_commands`, so that the
      * request does not fill the node's queue. */
     HTTP_COMMAND_SLOTS_AT_ONCE = 128,
-    HTTP_COMMAND_BYTES_AT_ONCE = 1024 * 1024, /* the total size of these commands: large ones go to fewer slots */
+    /* The total size of these commands: large ones go to fewer slots. Each group waits for the work of earlier jobs, so
+     * smaller groups would make a request last longer than its client waits. */
+    HTTP_COMMAND_BYTES_AT_ONCE = 4 * 1024 * 1024,
 
     HTTP_PREFIX_MAX_BYTES = 63, /* prefix of metric names */
     /* GET /metrics counts at most this many deletes that replicas have not applied yet */
