@@ -528,8 +528,8 @@ paths:
       responses:
         '200':
           description: >-
-            The messages are deleted. With `dry_run`, nothing is deleted. `delete_id` is null if there was nothing
-            to delete.
+            The messages are deleted. With `dry_run`, nothing is deleted. `delete_id` is null if the request has
+            written no record.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -3879,13 +3879,15 @@ components:
         Exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
         Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
         request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, then delete these.
+        The range of `keep` and `before` begins at seq 1, and so includes the older messages that are deleted already.
     DeleteResult:
       type: object
       properties:
         delete_id:
           description: >-
-            The id of the last record. null if nothing has changed: a delete of messages that are deleted already
-            leaves a record only with `erase`.
+            The id of the last record. A request for messages that are deleted already has a record too, so that no undo
+            brings them back. null if the request covers no seq, or if it repeats such a request with the same `ranges`,
+            `operator` and `reason`, and without `erase`.
           type:
           - string
           - 'null'
@@ -4236,6 +4238,9 @@ components:
         already_deleted:
           type: integer
           format: int64
+        erase:
+          type: boolean
+          description: whether the request or the job was an erasure, which no restore can undo
         deleted_at:
           type: integer
           format: int64

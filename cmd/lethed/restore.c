@@ -5,7 +5,7 @@
 #include "restore/restore.h"
 #include "sys/clock.h"
 #include "sys/random.h"
-#include "text/number.h"
+#include "undo.h"
 #include "wire/level.h"
 
 #include <inttypes.h>
@@ -24,8 +24,7 @@ struct arguments {
     const char *data_dir;
     uint64_t node_id, seq_margin;
     bool accepts_missing, is_yes;
-    bool has_undo;
-    struct msg_undo undo;
+    struct undo_ids undo;
     uint64_t shown_ms; /* when the progress was last shown */
 };
 
@@ -45,18 +44,14 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
-static enum err set_undo(const struct flag *flag, const char *text, struct why *why)
+static enum err add_undo(const struct flag *flag, const char *text, struct why *why)
 {
-    struct arguments *arguments = flag->target;
-    uint64_t slot, index;
-    if (arguments->has_undo || text[0] == '\0')
-        return why_set(why, ERR_BAD_PARAMETER, "--undo takes the id of one delete or job");
-    arguments->has_undo = true;
-    if (number_parse_pair(bytes_of_string(text), UINT64_MAX, &slot, &index) && slot <= UINT32_MAX)
-        arguments->undo = (struct msg_undo){.slot = (uint32_t)slot, .index = index};
-    else
-        arguments->undo = (struct msg_undo){.job = bytes_of_string(text)};
-    return OK;
+    return undo_ids_add(flag->target, bytes_of_string(text), why);
+}
+
+static enum err add_undo_file(const struct flag *flag, const char *text, struct why *why)
+{
+    return undo_ids_add_file(flag->target, text, why);
 }
 
 /* Parses the command line. The result and *ret_code are those of subcommand_parse. Arguments that are not flags are
@@ -69,7 +64,8 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
         FLAG("data-dir", 0, TEXT, &to->data_dir, "NEW", "data directory to create, or an empty one to fill"),
         FLAG("yes", 'y', SWITCH, &to->is_yes, NULL, "do not ask for confirmation"),
         FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
-        FLAG("undo", 0, TEXT, to, "ID", "take back this delete or job, and keep all other deletes", .set = set_undo),
+        FLAG("undo", 0, TEXT, &to->undo, "ID", "take back this delete, expiry or job, but no erasure; can be repeated. What another request has also asked to delete stays deleted", .set = add_undo),
+        FLAG("undo-from", 0, TEXT, &to->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
         FLAG("seq-margin", 0, NUMBER, &to->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
         FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
     };
@@ -197,54 +193,26 @@ static void print_losses(const struct restore_report *report)
     for (const struct restore_lost_channel *lost = report->lost; lost != report->lost + report->lost_count; lost++)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
+    if (report->short_history.count > 0)
+        print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
+                    &report->short_history);
     if (report->partly_undone.count > 0)
         print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
-}
-
-/* Prints a text of a client without control characters. */
-static void print_plain(struct bytes text)
-{
-    for (size_t i = 0; i < text.len; i++)
-        putchar(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
-}
-
-static void print_undo(const struct restore_report *report)
-{
-    printf("The undo brings back %" PRIu64 " of %" PRIu64 " deleted message%s.\n", report->returned, report->undone,
-           plural(report->undone));
-    if (report->returned < report->undone)
-        printf("The others are in no intact source from before the delete, another delete or an edit covers them, or\n"
-               "their senders are blocked.\n");
-    if (report->returned > 0)
-        printf(
-            "A later request to delete only these messages found them gone, and left no record. If your application\n"
-            "has sent one, you must repeat it.\n");
-    if (report->later_jobs_count > 0)
-        printf("These jobs ended after the delete, and have not seen the messages that are back. They get no\n"
-               "certificate in the new cluster, and need a new salt. You must repeat them:\n");
-    for (uint32_t i = 0; i < report->later_jobs_count; i++) {
-        const struct restore_later_job *job = &report->later_jobs[i];
-        printf("  ");
-        print_plain(job->id);
-        printf("  %s  ", time_text(job->began_ms).text);
-        print_plain(job->reason.len > 0 ? job->reason : bytes_of_string("(no reason)"));
-        printf("\n");
-    }
 }
 
 /* Decides whether the restore may finish, now that its losses are known. */
 static enum err on_report(const struct restore_report *report, void *arg, struct why *why)
 {
     const struct arguments *arguments = arg;
-    if (arguments->has_undo)
-        print_undo(report);
+    if (!undo_ids_is_empty(&arguments->undo))
+        undo_print(report);
     print_losses(report);
     if (restore_has_losses(report) && !arguments->accepts_missing)
         return why_set(
             why, ERR_UNREADY,
             "the sources are incomplete or damaged: add another backup or the directory of a node, or accept "
             "the listed losses with --accept-missing-slots");
-    return report->later_jobs_count > 0 ? confirm(arguments, why) : OK;
+    return OK;
 }
 
 static void print_report(const struct arguments *arguments, const struct restore_target *target,
@@ -299,11 +267,15 @@ int lethed_restore(int argc, char **argv)
     struct restore *restore = NULL;
     struct why why = {0};
     int code = LETHED_OK;
-    if (!parse(argc, argv, &arguments, &code))
+    if (!parse(argc, argv, &arguments, &code)) {
+        undo_ids_done(&arguments.undo);
         return code;
+    }
+
+    const struct msg_undo undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources,
                                       .feature_level = wire_feature_level(),
-                                      .undo = arguments.has_undo ? &arguments.undo : NULL,
+                                      .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &undo,
                                       .on_progress = on_progress,
                                       .on_warning = on_warning,
                                       .on_report = on_report,
@@ -316,6 +288,7 @@ int lethed_restore(int argc, char **argv)
     if (err == OK)
         err = run(&arguments, restore, &why);
     restore_free(restore);
+    undo_ids_done(&arguments.undo);
     for (uint32_t i = 0; i < options.sources_count; i++)
         restore_close_source(&sources[i]);
     if (err == OK)

@@ -13,14 +13,16 @@ enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job'
 struct delete_origin {
     struct bytes request_id; /* id of the request or job that made the delete; empty in the origin that a job stores */
     struct bytes operator_name, reason;
-    uint64_t
-        /* If one request was split into several deletes: the log index of the previous one. 0 for the first. */
-        previous_index;
+    /* If one request was split into several deletes: the log index of the previous one. 0 for the first. */
+    uint64_t previous_index;
     /* If this record describes an edit: the version of the message whose payload the edit replaced. Otherwise 0. */
     uint64_t replaced_version;
+    /* The request or the job is an erasure, which no restore may undo. Not set in the origin that a job stores. */
+    bool erases;
 };
 
 #define DELETE_OPERATOR_RETENTION "retention"
+#define DELETE_REASON_TTL "ttl" /* of an expiry. Any other expiry has the name of a limit as its reason */
 
 /* Whether a retention limit caused the delete. The operator name alone is not proof, since a client can give any
  * name. But a client's delete always has a request id. */
@@ -49,6 +51,7 @@ static inline struct fields delete_origin_fields(const struct delete_origin *ori
         {"reason", FIELD_BYTES, FIELD_AT(delete_origin, reason), DELETE_TEXT_MAX_BYTES},
         {"previous_index", FIELD_NUMBER, FIELD_AT(delete_origin, previous_index), UINT64_MAX},
         {"replaced_version", FIELD_NUMBER, FIELD_AT(delete_origin, replaced_version), UINT64_MAX},
+        {"erase", FIELD_NUMBER, FIELD_AT(delete_origin, erases), 1},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)origin};
 }
@@ -56,8 +59,9 @@ static inline struct fields delete_origin_fields(const struct delete_origin *ori
 /* Returns the table of the text fields: request_id, operator and reason. */
 static inline struct fields delete_origin_texts(const struct delete_origin *origin)
 {
+    enum { TEXTS = 3 };
     struct fields all = delete_origin_fields(origin);
-    return (struct fields){all.table, all.count - 2, all.record};
+    return (struct fields){all.table, TEXTS, all.record};
 }
 
 /* Returns the table of the fields that a client supplies: operator and reason. */

@@ -19,8 +19,7 @@ void ranges_done(struct ranges *ranges)
     ranges_init(ranges);
 }
 
-/* Returns the position of the first range with end >= value, or count if there is none. */
-static size_t first_ending_from(const struct ranges *ranges, uint64_t value)
+size_t ranges_first_ending_from(const struct ranges *ranges, uint64_t value)
 {
     size_t low = 0, high = ranges->count;
     while (low < high) {
@@ -51,7 +50,7 @@ void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 {
     assert(start <= end);
     /* The - 1 and + 1 also merge ranges that only touch the new one. */
-    size_t at = first_ending_from(ranges, start == 0 ? 0 : start - 1);
+    size_t at = ranges_first_ending_from(ranges, start == 0 ? 0 : start - 1);
     size_t after = at;
     struct range item = {start, end};
     while (after < ranges->count && (end == UINT64_MAX || ranges->items[after].start <= end + 1)) {
@@ -66,6 +65,6 @@ void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 
 bool ranges_has(const struct ranges *ranges, uint64_t value)
 {
-    size_t at = first_ending_from(ranges, value);
+    size_t at = ranges_first_ending_from(ranges, value);
     return at < ranges->count && ranges->items[at].start <= value;
 }

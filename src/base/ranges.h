@@ -32,5 +32,7 @@ void ranges_init(struct ranges *ranges);
 void ranges_done(struct ranges *ranges);
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end); /* start <= end */
 bool ranges_has(const struct ranges *ranges, uint64_t value);
+/* Returns the position of the first item with end >= value, or ranges->count if there is none. */
+size_t ranges_first_ending_from(const struct ranges *ranges, uint64_t value);
 
 #endif

@@ -321,7 +321,7 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
     codec_bool(codec, &result->logged);
     codec_ranges(codec, &result->ranges, &result->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &result->start_seq, &result->end_seq, &result->deleted_count, &result->already_deleted,
-                  &result->first_seq, &result->last_seq, &result->deleted_at_ms);
+                  &result->first_seq, &result->last_seq, &result->deleted_at_ms, &result->unsealed_seq);
 }
 
 static void selected_channel_fields(struct codec *codec, struct msg_selected_channel *channel)

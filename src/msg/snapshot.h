@@ -4,8 +4,8 @@
  *
  * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted ranges,
  * the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow. A differential backup
- * leaves out what its full backup still has right: older messages, their dedup rows, and the records of older expiries
- * and edits. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can
+ * leaves out what its full backup still has right: older messages, their dedup rows, and the slot's *history*: older delete
+ * records, and jobs that have not changed. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can
  * return ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
  */
 #ifndef MSG_SNAPSHOT_H
@@ -49,16 +49,43 @@ MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows
 /* Checks that the rows add up to `counts`. With since 0, also checks that each channel has all its messages. */
 MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_counts counts, struct why *why);
 
-/* ---- building a slot (merge.c, channels.c, undo.c) -------------------------------------------------- */
+/* ---- building a slot (merge.c, channels.c, undo*.c) ------------------------------------------------- */
 /* For each source, the newest first: msg_merge_begin_source, msg_merge_add for its rows, and msg_merge_end_source. Then
  * msg_merge_end. The first source decides what exists, and the others supply what it lacks. The rows are not synced. */
 struct msg_merge;
 
-/* The delete or job that a restore takes back. */
+struct msg_delete_id {
+    uint32_t slot;
+    uint64_t log_index;
+};
+
+/* The deletes, expiries and jobs that a restore takes back. The arrays are borrowed, and may be in any order. */
 struct msg_undo {
-    struct bytes job; /* the id of a job; empty: a delete */
-    uint32_t slot;    /* of the delete */
-    uint64_t index;   /* of the delete, or of any part of its request */
+    const struct msg_delete_id *deletes; /* one part of a request stands for all its parts */
+    size_t deletes_count;
+    const struct bytes *jobs; /* their ids */
+    size_t jobs_count;
+};
+
+/* Why messages of an undone delete stay deleted. */
+enum msg_kept_reason {
+    MSG_KEPT_BY_DELETE, /* another delete or an expiry covers them */
+    MSG_KEPT_BY_JOB,    /* another job selects them */
+    MSG_KEPT_IN_DOUBT, /* another job may select them: it no longer has its names, and nothing shows that it does not */
+    MSG_KEPT_EDITED,   /* the sources have only a text that an edit has replaced */
+    MSG_KEPT_NAME_USED, /* their channel was forgotten, and its name was then deleted, forgotten or imported into */
+    MSG_KEPT_SHORT_LOG, /* the delete log is not complete since the sources that may have them */
+    MSG_KEPT_NO_SOURCE, /* no source has them */
+};
+
+/* Messages of one channel that stay deleted for the same reason. */
+struct msg_kept {
+    struct channel channel; /* its id is empty if the channel is forgotten, and no source has it */
+    uint64_t count;
+    enum msg_kept_reason reason;
+    struct msg_delete_id delete_id; /* with BY_DELETE */
+    struct bytes job;               /* with BY_JOB and IN_DOUBT; the first such job */
+    bool is_erasure;                /* that delete or job */
 };
 
 struct msg_merge_options {
@@ -66,41 +93,50 @@ struct msg_merge_options {
     uint32_t slot;
     uint64_t seq_margin; /* added to STORE_SLOT_SEQ_BASE, to skip seqs that were used after the backup; below 2^61 */
     const struct msg_undo *undo; /* borrowed; may be NULL */
-    /* msg_merge_end calls these two. on_lost: the channel lacks `count` messages that exist, because no source has
-     * them. on_later_job: this job has ended after the undone delete, so it has not seen the messages that return. */
+    /* msg_merge_end calls these three. Their arguments are valid during the call.
+     * on_lost: the channel lacks `count` messages that exist, because no source has them.
+     * on_returned: the undo has brought back messages of the channel. `seqs` are the first and the last of them.
+     * on_kept: the undo has not brought back these messages. */
     void (*on_lost)(struct channel channel, uint64_t count, void *arg);
-    void (*on_later_job)(const struct row_delete_job *job, void *arg);
+    void (*on_returned)(struct channel channel, struct range seqs, void *arg);
+    void (*on_kept)(const struct msg_kept *kept, void *arg);
     void *arg;
 };
 
 struct msg_merge_result {
     uint64_t messages, channels; /* written */
     bool needs_purge;            /* rows were written and then removed */
-    bool has_undone;             /* the slot had the delete or job of `undo` */
-    uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */
+    bool lacks_history;          /* a differential backup has left out records and jobs that no source has supplied */
+    uint64_t undone, returned;   /* the messages that `undo` had deleted, and those of them that are back */
 };
 
 struct msg_merge *msg_merge_new(const struct msg_merge_options *options);
 void msg_merge_free(struct msg_merge *merge); /* NULL is allowed */
-MUST_USE enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope, struct why *why);
+void msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope);
 /* Errors: those of msg_catalog_add. Only msg_merge_end_source or msg_merge_free may follow an error. */
 MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why);
 /* Whether the current source has given its whole catalog. If so, it can decide, even if its messages break off. */
 bool msg_merge_has_catalog(const struct msg_merge *merge);
 /* counts: NULL if the rows have broken off.
  * Errors: those of msg_catalog_end
- *         ERR_CONFLICT  `undo` names an edit or an expiry, or the delete log does not reach back far enough */
+ *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete log */
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);
 /* Checks the messages of each channel against the deciding source. Writes the channels and the applied position, which
  * must be above all log indexes in the rows.
  * Errors: ERR_BAD_PARAMETER  the margin would raise a seq above the maximum
- *         ERR_CORRUPT        a source has supplied other messages than those that exist */
+ *         ERR_CORRUPT        a source has supplied other messages than those that exist
+ *         ERR_NOT_FOUND      no source knows a delete or a job of `undo`
+ *         ERR_CONFLICT       as msg_merge_end_source */
 MUST_USE enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret,
                                 struct why *why);
 
 /* ---- state that belongs in every slot (spread.c) ---------------------------------------------------- */
+/* The request that begins a job reaches all slots within this time. If a slot was read later and lacks the job, the job
+ * has ended there and its row was removed. It must not begin there again, because it would delete newer messages. */
+enum { MSG_JOB_BEGINS_WITHIN_MS = 60000 };
+
 struct msg_spread_result {
     uint64_t seq_base; /* of all slots */
     /* jobs that had ended in some slots and not begun in others. An ended job no longer has its selector, so it cannot

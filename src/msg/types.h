@@ -52,6 +52,9 @@ struct msg_delete_result {
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payload bytes; not sent to other nodes */
     uint64_t first_seq, last_seq, deleted_at_ms;
+    /* Only in a preview: the last seq of a forgotten channel with this name that an undo could still bring back; 0: none.
+     * A DELETE up to this seq seals it (store/forgotten.h). */
+    uint64_t unsealed_seq;
 };
 
 struct msg_edit_result {

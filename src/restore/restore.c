@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "msg/retention.h"
 #include "restore/restoring.h"
+#include "wire/command.h"
 #include "wire/config.h"
 
 enum { PURGE_PAUSE_MS = 10 };
@@ -262,12 +264,13 @@ void restore_free(struct restore *restore)
 bool restore_has_losses(const struct restore_report *report)
 {
     return report->empty_slots.count > 0 || report->outdated_count > 0 || report->lost_count > 0 ||
-           report->partly_undone.count > 0;
+           report->short_history.count > 0 || report->partly_undone.count > 0;
 }
 
 void restore_report_done(struct restore_report *report)
 {
     ranges_done(&report->empty_slots);
+    ranges_done(&report->short_history);
     ranges_done(&report->partly_undone);
     arena_done(&report->arena);
 }
@@ -344,28 +347,53 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
     return err;
 }
 
-/* Checks that options.undo, if there is one, has brought something back. */
-static enum err check_undo(const struct fill *fill, struct why *why)
+/* ---- the undo -------------------------------------------------------------------------------------- */
+
+/* Checks that each delete of options.undo has a slot. The merge of that slot checks the rest. */
+static enum err check_undo_slots(const struct restore *restore, struct why *why)
 {
-    const struct restore_report *report = fill->report;
-    if (fill->restore->options.undo == NULL)
-        return OK;
-    if (!fill->has_undone)
-        return why_set(why, ERR_NOT_FOUND,
-                       "the newest source does not know the delete or job of --undo: check the id, and add a backup "
-                       "from after it");
-    if (fill->restore->options.undo->job.len > 0 && fill->lacks_undone)
-        return why_set(why, ERR_CONFLICT,
-                       "not all slots know the job of --undo: it had only just begun at the time of the newest source, "
-                       "or it is older than the delete log");
-    if (report->undone > 0 && report->returned == 0)
-        return why_set(why, ERR_NOT_FOUND,
-                       "none of the %" PRIu64
-                       " deleted messages can return: no source from before the delete has them, "
-                       "another delete or an edit covers them, or their senders are blocked",
-                       report->undone);
+    const struct msg_undo *undo = restore->options.undo;
+    for (size_t i = 0; undo != NULL && i < undo->deletes_count; i++)
+        if (undo->deletes[i].slot >= restore->plan.slot_count)
+            return why_set(why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64 ": the cluster has only %u slots",
+                           undo->deletes[i].slot, undo->deletes[i].log_index, restore->plan.slot_count);
     return OK;
 }
+
+static bool deletes_any_of(const struct command *command, struct range seqs)
+{
+    for (uint32_t i = 0; i < command->delete_.ranges_count; i++)
+        if (range_overlap(command->delete_.ranges[i], seqs) > 0)
+            return true;
+    return false;
+}
+
+/* Finds the channels in which retention would at once delete what the undo has brought back. */
+static enum err find_expiring(const struct fill *fill, struct why *why)
+{
+    struct restore_report *report = fill->report;
+    uint32_t slot_count = fill->restore->plan.slot_count;
+    struct msg *msg = msg_new(&(struct msg_options){.store = fill->stores->result, .slot_count = slot_count});
+    struct arena arena;
+    enum err err = OK;
+    arena_init(&arena);
+    for (uint32_t i = 0; err == OK && i < report->returned_to_count; i++) {
+        struct restore_returned *returned = &report->returned_to[i];
+        const struct msg_due due = {.channel = returned->channel};
+        const struct msg_expired_query query = {channel_slot(due.channel, slot_count), fill->target->cluster.began_ms,
+                                                .channels = &due, .count = 1};
+        struct msg_expired expired;
+        err = msg_find_expired(msg, &query, &arena, &expired, why);
+        for (uint32_t k = 0; err == OK && k < expired.channels[0].commands_count; k++)
+            returned->expires |= deletes_any_of(&expired.channels[0].commands[k], returned->seqs);
+        arena_clear(&arena);
+    }
+    arena_done(&arena);
+    msg_free(msg);
+    return err;
+}
+
+/* ---- all slots ------------------------------------------------------------------------------------- */
 
 enum err restore_fill(struct restore *restore, const struct restore_stores *stores, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
@@ -375,7 +403,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
     uint64_t *known_ms = alloc_array(restore->plan.slot_count, sizeof(*known_ms));
-    enum err err = OK;
+    enum err err = check_undo_slots(restore, why);
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++)
@@ -383,11 +411,15 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (ret->known_ms == UINT64_MAX)
         ret->known_ms = restore->plan.cluster.began_ms;
     if (err == OK)
-        err = check_undo(&fill, why);
+        err = msg_spread(stores->result, known_ms, target->cluster.began_ms, &ret->spread, why);
+
+    if (err == OK && ret->returned_to_count > 0)
+        err = find_expiring(&fill, why);
     if (err == OK && options->on_report != NULL)
         err = options->on_report(ret, options->arg, why);
-    if (err == OK)
-        err = msg_spread(stores->result, known_ms, target->cluster.began_ms, &ret->spread, why);
+    if (err == OK && options->undo != NULL && ret->returned == 0)
+        err = why_set(why, ERR_NOT_FOUND, "the undo brings no message back");
+
     if (err == OK)
         err = start_new_cluster(restore, stores->result, target, why);
     if (err == OK)

@@ -43,7 +43,7 @@ struct restore_options {
     const struct restore_source *sources; /* borrowed until restore_free; 1 to RESTORE_SOURCES_MAX */
     uint32_t sources_count;
     uint32_t feature_level;      /* of this build */
-    const struct msg_undo *undo; /* borrowed; the delete or job to take back. May be NULL */
+    const struct msg_undo *undo; /* borrowed; what to take back. May be NULL */
     /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
     bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
     /* Called for each damaged slot of a source. May be NULL */
@@ -88,10 +88,11 @@ struct restore_lost_channel {
     uint64_t count;
 };
 
-/* A job that ended after the undone delete, and so has not seen the messages that are back. */
-struct restore_later_job {
-    struct bytes id, reason;
-    uint64_t began_ms;
+/* A channel into which an undo has brought messages back. */
+struct restore_returned {
+    struct channel channel;
+    struct range seqs; /* the first and the last of them */
+    bool expires;      /* a retention limit or a ttl deletes some of these seqs again when the node starts */
 };
 
 /* restore_report_done frees the members. */
@@ -103,10 +104,16 @@ struct restore_report {
     struct restore_outdated_slot *outdated;
     struct restore_lost_channel *lost;
     uint32_t outdated_count, outdated_capacity, lost_count, lost_capacity;
-    uint64_t undone, returned;   /* the messages that options.undo had deleted, and those of them that are back */
-    struct ranges partly_undone; /* slots in which not all of them are back, and a damaged source may have the others */
-    struct restore_later_job *later_jobs;
-    uint32_t later_jobs_count, later_jobs_capacity;
+    /* Slots that may lack older delete records, jobs and blocks, which only a missing or damaged source has. */
+    struct ranges short_history;
+
+    /* Of options.undo: */
+    uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */
+    struct ranges partly_undone; /* slots in which no source has some of them, and a source is damaged */
+    struct restore_returned *returned_to;
+    struct msg_kept *kept; /* all messages that are not back, channel by channel */
+    uint32_t returned_to_count, returned_to_capacity, kept_count, kept_capacity;
+
     struct msg_spread_result spread;
     struct arena arena; /* the arrays above, and their texts */
 };
@@ -136,7 +143,7 @@ struct restore_stores {
  * directories.
  * Errors: those of on_report, snapshot_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent
- *         ERR_NOT_FOUND  the newest source does not know options.undo, or no source has a message that it has deleted */
+ *         ERR_NOT_FOUND  options.undo names a slot that does not exist, or brings no message back */
 MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
                                const struct restore_target *target, struct restore_report *ret, struct why *why);
 

@@ -36,8 +36,6 @@ struct fill {
     const struct restore_target *target;
     struct restore_report *report;
     struct store_purge discarded; /* slots whose rows were written and then discarded; purged at the end */
-    /* Whether a slot had the delete or job of options.undo, and whether one with a source did not. */
-    bool has_undone, lacks_undone;
 };
 
 /* Whether an error of a file's frames or rows concerns only the slot in which it was found. */

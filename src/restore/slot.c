@@ -65,17 +65,32 @@ static void on_lost(struct channel channel, uint64_t count, void *arg)
     report->lost[report->lost_count++] = (struct restore_lost_channel){slot->slot, channel, count};
 }
 
-static void on_later_job(const struct row_delete_job *job, void *arg)
+static void on_returned(struct channel channel, struct range seqs, void *arg)
 {
     struct restore_report *report = ((const struct slot_fill *)arg)->fill->report;
-    for (uint32_t i = 0; i < report->later_jobs_count; i++)
-        if (bytes_is_equal(report->later_jobs[i].id, job->job))
-            return;
-    if (report->later_jobs_count == report->later_jobs_capacity)
-        report->later_jobs = arena_grow(&report->arena, report->later_jobs, report->later_jobs_count,
-                                        &report->later_jobs_capacity, sizeof(*report->later_jobs));
-    report->later_jobs[report->later_jobs_count++] = (struct restore_later_job){
-        arena_copy(&report->arena, job->job), arena_copy(&report->arena, job->origin.reason), job->began_ms};
+    if (report->returned_to_count == report->returned_to_capacity)
+        report->returned_to = arena_grow(&report->arena, report->returned_to, report->returned_to_count,
+                                         &report->returned_to_capacity, sizeof(*report->returned_to));
+    channel.id = arena_copy(&report->arena, channel.id);
+    report->returned_to[report->returned_to_count++] = (struct restore_returned){channel, seqs, .expires = false};
+}
+
+static void on_kept(const struct msg_kept *kept, void *arg)
+{
+    const struct slot_fill *slot = arg;
+    struct restore_report *report = slot->fill->report;
+    if (report->kept_count == report->kept_capacity)
+        report->kept =
+            arena_grow(&report->arena, report->kept, report->kept_count, &report->kept_capacity, sizeof(*report->kept));
+    struct msg_kept *copy = &report->kept[report->kept_count++];
+    *copy = *kept;
+    copy->channel.id = arena_copy(&report->arena, kept->channel.id);
+    copy->job = arena_copy(&report->arena, kept->job);
+
+    bool lacks_source =
+        kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
+    if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
+        ranges_add(&report->partly_undone, slot->slot, slot->slot);
 }
 
 static void begin_merge(struct slot_fill *slot)
@@ -85,7 +100,8 @@ static void begin_merge(struct slot_fill *slot)
                                                             .seq_margin = slot->fill->target->seq_margin,
                                                             .undo = slot->restore->options.undo,
                                                             .on_lost = on_lost,
-                                                            .on_later_job = on_later_job,
+                                                            .on_returned = on_returned,
+                                                            .on_kept = on_kept,
                                                             .arg = slot});
 }
 
@@ -111,10 +127,10 @@ static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
     return err == OK ? report_progress(slot->restore, why) : err;
 }
 
-/* As blame, but not for a failed write of the result. */
+/* As blame, but not for a failed write of the result, or a refused undo. */
 static enum err blame_unless_disk(const struct restore_source *source, enum err err, struct why *why)
 {
-    return err == ERR_DISK_FAILED || err == ERR_DISK_FULL ? err : blame(source, err, why);
+    return err == ERR_DISK_FAILED || err == ERR_DISK_FULL || err == ERR_CONFLICT ? err : blame(source, err, why);
 }
 
 /* ---- a replica ------------------------------------------------------------------------------------- */
@@ -132,9 +148,8 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     if (!msg_merge_needs_source(slot->merge))
         return OK;
     const struct snapshot_scope scope = {slot->slot, slot->restore->plan.slot_count, end.index, .since = 0};
-    enum err err = msg_merge_begin_source(slot->merge, scope, why);
-    if (err == OK)
-        err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
+    msg_merge_begin_source(slot->merge, scope);
+    enum err err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
     if (err == OK)
         err = msg_merge_end_source(slot->merge, &counts, why);
     return blame_unless_disk(replica->source, err, why);
@@ -207,7 +222,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     note_highest(slot, version.pos);
     enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
     if (err == OK && is_wanted)
-        err = msg_merge_begin_source(slot->merge, snapshot_scope_of(head), why);
+        msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
     if (err == OK)
         err = read_frames(slot, file, is_wanted, &attempt, why);
     if (err != OK)
@@ -314,8 +329,8 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     report->channels += result->channels;
     report->undone += result->undone;
     report->returned += result->returned;
-    if (result->returned < result->undone && ranges_has(&slot->restore->warned_slots, slot->slot))
-        ranges_add(&report->partly_undone, slot->slot, slot->slot);
+    if (result->lacks_history)
+        ranges_add(&report->short_history, slot->slot, slot->slot);
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
     } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
@@ -344,9 +359,9 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
         return err;
     if (result.needs_purge)
         store_purge_add_slot(&fill->discarded, slot.slot);
-    fill->has_undone |= result.has_undone;
-    fill->lacks_undone |= slot.is_decided && !result.has_undone;
     report_slot(&slot, &result);
-    *ret_known_ms = slot.decided.known_ms;
+
+    /* A job that is missing from a short history may have ended there. msg_spread must not begin it again. */
+    *ret_known_ms = slot.decided.known_ms + (result.lacks_history ? MSG_JOB_BEGINS_WITHIN_MS : 0);
     return OK;
 }

@@ -4,19 +4,56 @@
  * The first index lists the records of a channel. The second maps a seq to the records that delete it. The ranges of
  * different records can overlap in any way, so the second index divides each range into blocks: a block of level n
  * has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most one
- * seek per level. A range of one seq has one row, and a range of n seqs has about log2(n). */
+ * seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
+ *
+ * The record of a request that has found its messages gone deletes no seq, and has no blocks. It has one row in that index
+ * under a hash of the request, so that a repetition of the request finds it. */
 #include "store/internal.h"
 
-enum { LEVEL_MAX = 62 };
+enum { LEVEL_MAX = 62, LEVEL_REQUEST = LEVEL_MAX + 1 };
+
+/* Returns a hash of what a request has asked for, who has asked, and why. It is stored, and must not change. */
+static uint64_t request_hash(const struct row_delete_record *row)
+{
+    uint64_t hash = hash64_of(row->origin.reason, hash64_of(row->origin.operator_name, 0));
+    for (uint32_t i = 0; i < row->ranges_count; i++) {
+        uint8_t encoded[2 * sizeof(uint64_t)];
+        for (size_t at = 0; at < sizeof(uint64_t); at++) {
+            encoded[at] = (uint8_t)(row->ranges[i].start >> 8 * at);
+            encoded[sizeof(uint64_t) + at] = (uint8_t)(row->ranges[i].end >> 8 * at);
+        }
+        hash = hash64_of(bytes_of(encoded, sizeof(encoded)), hash);
+    }
+    return hash;
+}
+
+static bool is_same_request(const struct row_delete_record *a, const struct row_delete_record *b)
+{
+    return bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
+           bytes_is_equal(a->origin.reason, b->origin.reason) &&
+           bytes_is_equal(bytes_of(a->ranges, a->ranges_count * sizeof(*a->ranges)),
+                          bytes_of(b->ranges, b->ranges_count * sizeof(*b->ranges)));
+}
 
 /* Divides the record's ranges into blocks, and returns their number. Unless `visit` is NULL, calls it with the key
  * of each block. */
 static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
-    uint64_t count = 0;
-    if (row->channel.id.len == 0 || row->deleted_count == 0) /* a forgotten channel, or nothing deleted (an edit) */
+    bool is_forgotten = row->channel.id.len == 0;
+    if (is_forgotten || delete_is_edit(&row->origin))
         return 0;
+
+    if (row->deleted_count == 0) {
+        if (visit != NULL) {
+            struct store_key key;
+            key_delete_block(&key, slot, row->channel, LEVEL_REQUEST, request_hash(row), row->log_index);
+            visit(batch, STORE_DELETE_LOG, &key);
+        }
+        return 1;
+    }
+
+    uint64_t count = 0;
     for (uint32_t i = 0; i < row->ranges_count; i++) {
         uint64_t start = row->ranges[i].start;
         for (uint64_t left = row->ranges[i].end - start + 1; left > 0; count++) {
@@ -79,6 +116,28 @@ static enum err read_first(struct store *store, const struct store_snapshot *sna
         err = ERR_CORRUPT;
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
+}
+
+enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                const struct row_delete_record *request, bool *ret)
+{
+    struct store_key lower, upper;
+    uint64_t log_index = 0, hash = request_hash(request);
+    key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, 0);
+    key_delete_block(&upper, slot, request->channel, LEVEL_REQUEST, hash, UINT64_MAX);
+    enum err err = read_first(store, snapshot, &lower, &upper, &log_index);
+    *ret = false;
+    if (err != OK || log_index == 0)
+        return err;
+
+    /* A client chooses all that is hashed, so an equal hash is no proof. */
+    struct store_value value;
+    struct row_delete_record found;
+    store_value_init(&value);
+    err = store_get_delete_record(store, snapshot, slot, log_index, &value, &found);
+    *ret = err == OK && is_same_request(&found, request);
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
 /* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier record

@@ -17,7 +17,7 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
 }
 
 enum err store_get_forgotten(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                             struct channel pseudonym, uint64_t *ret_last_seq)
+                             struct channel pseudonym, struct forgotten *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
@@ -28,6 +28,6 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     if (err == OK)
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
-    *ret_last_seq = row.end;
+    *ret = (struct forgotten){row.end, .is_sealed = row.at_end.bytes != 0};
     return err == ERR_NOT_FOUND ? OK : err;
 }

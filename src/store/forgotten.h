@@ -26,15 +26,23 @@ static inline bool channel_is_pseudonym(struct channel channel)
     return channel.type == 0 && channel.id.len > 0 && channel.id.data[0] == PSEUDONYM_MARK;
 }
 
-/* Returns the row of a forgotten name, to be stored with store_put_deleted. */
-static inline struct row_deleted row_forgotten(uint64_t last_seq)
+struct forgotten {
+    uint64_t last_seq; /* 0: the name has no row */
+    /* No undo may bring the channel back: an erasure has forgotten it, or a later request has asked to delete its
+     * messages. Such a request has no delete record, because a record would need the name. */
+    bool is_sealed;
+};
+
+/* Returns the row of a forgotten name, to be stored with store_put_deleted. A range without messages has no use for its
+ * totals, so they carry the seal. */
+static inline struct row_deleted row_forgotten(struct forgotten forgotten)
 {
-    return (struct row_deleted){.start = 1, .end = last_seq};
+    return (struct row_deleted){.start = 1, .end = forgotten.last_seq, .at_end.bytes = forgotten.is_sealed};
 }
 
-/* Reads the last seq of a forgotten name with one lookup; 0: the name has no row.
+/* Reads the row of a forgotten name with one lookup.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_get_forgotten(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                      struct channel pseudonym, uint64_t *ret_last_seq);
+                                      struct channel pseudonym, struct forgotten *ret);
 
 #endif

@@ -433,6 +433,9 @@ static void delete_job_fields(struct codec *codec, void *row)
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
                   &job->changed_ms, &job->held_messages);
+    codec_u8(codec, &job->channels, JOB_CHANNELS_NONE);
+    codec_block(codec, &job->channel_numbers, JOB_CHANNELS_MAX * sizeof(uint64_t));
+    codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0);
     codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */
     /* The name of each user is a part of a key. A job that blocks has one user. */
     codec_check(codec, are_users_valid(job->selection.from_uid));

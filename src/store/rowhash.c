@@ -224,6 +224,8 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_number(&input, row->changed_ms);
     add_number(&input, row->is_partial);
     add_number(&input, row->held_messages);
+    add_number(&input, row->channels);
+    add_slice(&input, row->channel_numbers);
     return end(&input, KEY_DELETE_JOB);
 }
 

@@ -117,6 +117,15 @@ struct row_user_channel {
     uint64_t first_seq; /* the user has no earlier message in the channel */
 };
 
+/* What an ended job still knows about the channels of its slot, after it has lost its channel id or prefix. An undo needs
+ * that to tell which messages the job had asked for (msg/snapshot/undo_requests.c). */
+enum job_channels {
+    JOB_CHANNELS_UNKNOWN, /* nothing: there were too many, or a restore has ended the job */
+    JOB_CHANNELS_LISTED,  /* of the channels that existed when it ended, it selected those in `channel_numbers` */
+    JOB_CHANNELS_NONE     /* its channel id belongs to another slot */
+};
+enum { JOB_CHANNELS_MAX = 32 }; /* in such a list. All replicas must use the same value */
+
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
  * entries before log_index. */
 struct row_delete_job {
@@ -140,7 +149,9 @@ struct row_delete_job {
     /* Number of deletes, number of deleted messages, and log index of the last delete. While the job runs they can
      * lag behind the delete log; see job_counted_index. */
     uint64_t deletes, messages, last_index;
-    uint64_t held_messages; /* DELETE_JOB_HELD: the selected messages that it had to leave */
+    uint64_t held_messages;       /* DELETE_JOB_HELD: the selected messages that it had to leave */
+    uint8_t channels;             /* enum job_channels */
+    struct bytes channel_numbers; /* values of row_channel.number, each as le64 */
 };
 
 /* By time_ms, every node had purged the deletes of the slot up to the log index `purged`. */

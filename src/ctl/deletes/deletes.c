@@ -128,6 +128,19 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, str
     return code;
 }
 
+/* A channel without seqs may be a forgotten one. The cluster must hear of the request, so that no undo brings that channel
+ * back. This selects no message, also if one has arrived since the dry run. */
+static int delete_nothing(struct ctl *ctl, const struct ctl_channel *channel)
+{
+    struct buf body = BUF_INIT;
+    struct jvalue *reply = NULL;
+    buf_printf(&body, "{\"keep\":%lld}", (long long)INT64_MAX);
+    int code = post(ctl, channel, &body, &reply);
+    client_json_free(reply);
+    buf_done(&body);
+    return code;
+}
+
 static void print_delete(const struct ctl *ctl, const char *verb, const struct jvalue *node, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
@@ -185,6 +198,8 @@ int ctl_run_delete(struct ctl *ctl)
                                    "--keep, --before or --all");
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
+    if (code == CTL_OK && !ctl->flags.is_dry_run && client_json_u64(planned, "last_seq", 0) == 0)
+        code = delete_nothing(ctl, &channel);
     if (code == CTL_OK && (ctl->flags.is_dry_run || client_json_count(ranges) == 0)) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {

@@ -20,6 +20,7 @@ struct delete_state {
     struct etag if_match;
     struct delete_parts parts;
     bool dry_run;
+    bool has_sealed; /* see delete_parts_seal */
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
@@ -313,6 +314,17 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
+static void resolve(struct request *req);
+
+static void sealed(struct request *req)
+{
+    if (reply_calls_error(req))
+        return;
+    msg_result_free(req->call.result);
+    req->queries_count = 0; /* drops the queries of the first read */
+    resolve(req);
+}
+
 static void delete_resolved(struct request *req)
 {
     struct delete_state *state = req->state;
@@ -322,6 +334,12 @@ static void delete_resolved(struct request *req)
         return;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     const struct msg_delete_result *preview = &answer.preview;
+    if (err == OK && preview->unsealed_seq != 0 && !state->dry_run && !state->has_sealed) {
+        state->has_sealed = true;
+        delete_parts_seal(req, preview->unsealed_seq, sealed);
+        return;
+    }
+
     if (err == OK && state->if_match.kind != ETAG_NONE)
         err = check_if_match(req, &state->if_match, &why);
     if (err == OK)
@@ -329,15 +347,28 @@ static void delete_resolved(struct request *req)
     reply_set_applied(req, answer.applied_index);
     if (err != OK)
         write_refusal(req, err, &why, preview);
-    else if (state->dry_run || preview->ranges_count == 0 || (preview->deleted_count == 0 && !state->request.erase))
+    else if (state->dry_run || preview->ranges_count == 0)
         write_result(req, state, preview, 0);
-    else
+    else /* also if the messages are gone already: the delete log must know of the request */
         send_ranges(req, state, preview->ranges, preview->ranges_count);
+}
+
+/* Reads the channel, to turn the request into ranges. */
+static void resolve(struct request *req)
+{
+    struct delete_state *state = req->state;
+    state->request.channel = req->channel;
+    req->is_long = delete_parts_is_long(&state->request);
+    request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
+    if (state->if_match.kind != ETAG_NONE)
+        request_ask(req, MSG_QUERY_CHANNEL);
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, delete_resolved);
 }
 
 /* Whether the channel must be read before the delete is proposed. If not, applying the command makes all decisions.
  * `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later messages.
- * `erase` needs it so that a late retry does not write the name of a forgotten channel to the Raft log. */
+ * `erase` needs it so that a late retry does not write the name of an erased channel to the Raft log. */
 static bool needs_read(const struct delete_state *state)
 {
     return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp || state->request.erase ||
@@ -357,13 +388,7 @@ static void start(struct request *req, struct delete_state *state, enum err err,
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
-    state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request);
-    request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
-    if (state->if_match.kind != ETAG_NONE)
-        request_ask(req, MSG_QUERY_CHANNEL);
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, delete_resolved);
+    resolve(req);
 }
 
 static struct delete_state *new_state(struct request *req)

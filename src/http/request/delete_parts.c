@@ -84,6 +84,18 @@ static void send(struct request *req)
     request_wait_calls(req, &req->call, 1, part_done);
 }
 
+void delete_parts_seal(struct request *req, uint64_t unsealed_seq, request_handler *next)
+{
+    /* If the name is in use again by now, these seqs are below the first message of the new channel. */
+    const struct range seqs = {1, unsealed_seq};
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_CLAMP,
+                              .delete_ = {req->channel, &seqs, 1, .origin.request_id = bytes_of_string(req->id)}};
+    access_set_operator(req, &command.delete_.origin);
+    request_prepare_command(req, &req->call, req->slot, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, next);
+}
+
 void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold)
 {
     char outcome[96] = "nothing was deleted";

@@ -304,6 +304,15 @@ static void range_done(struct request *req)
     msg_result_free(result);
 }
 
+static void range_sealed(struct request *req)
+{
+    const struct range_state *state = req->state;
+    if (reply_calls_error(req))
+        return;
+    msg_result_free(req->call.result);
+    write_deleted(req, 0, state->range.start, state->range.end);
+}
+
 static void range_resolved(struct request *req)
 {
     struct range_state *state = req->state;
@@ -317,6 +326,10 @@ static void range_resolved(struct request *req)
         err = preview.err;
     if (err != OK) {
         reply_problem(req, err, &why);
+        return;
+    }
+    if (preview.unsealed_seq != 0) {
+        delete_parts_seal(req, preview.unsealed_seq, range_sealed);
         return;
     }
     if (!preview.logged || preview.ranges_count == 0) { /* the whole range is after the last message */

@@ -28,7 +28,7 @@ enum {
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
     DELETE_NOTHING,     /* no range begins at or before the last seq, or the command is outdated (is_outdated) */
-    DELETE_REPEATED,    /* all seqs were deleted before, and no record is needed; nothing is written */
+    DELETE_REPEATED,    /* all seqs were deleted before, and no new record is needed; nothing is written */
     DELETE_LOGGED,      /* the changes and a record are written */
     DELETE_OUTCOMES
 };
@@ -304,14 +304,30 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
            now.max_bytes != planned->max_bytes || now.max_idle_ms != planned->max_idle_ms;
 }
 
-/* Whether the delete needs a delete record. It does if it removes a message, and in two other cases:
- * - It is an erase. An erase causes a purge even of messages deleted before, and its certificate needs the record.
- * - It continues a request that was split into several commands. Each such record points to the previous one
- *   (previous_index), so that all can be found from the last. */
-static bool needs_record(const struct command *command, const struct removal *removal)
+/* Sets *ret to whether the delete needs a delete record. It does if it removes a message. Otherwise:
+ * - An erase does. It causes a purge even of messages deleted before, and its certificate needs the record.
+ * - A later part of a request does. Each such record points to the previous one (previous_index), so that all can be
+ *   found from the last.
+ * - Any other request does too, so that an undo of the earlier delete keeps the messages deleted. But one record serves
+ *   all repetitions of such a request, or a client that repeats it without end would fill the delete log. */
+static enum err needs_record(struct msg *msg, const struct head *head, const struct command *command,
+                             const struct removal *removal, bool *ret, struct why *why)
 {
-    return removal->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0 ||
-           command->delete_.origin.previous_index != 0;
+    const struct delete_origin *origin = &command->delete_.origin;
+    *ret = removal->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0 || origin->previous_index != 0;
+    if (*ret || !delete_is_requested(origin))
+        return OK;
+
+    enum err err = msg_apply_flush(msg, why); /* the open batch may add or remove the record that is looked for */
+    if (err != OK)
+        return err;
+
+    const struct row_delete_record request = {
+        .channel = head->channel, .ranges = removal->ranges, .ranges_count = removal->ranges_count, .origin = *origin};
+    bool is_recorded;
+    err = store_has_same_request(msg->store, msg->snapshot, head->slot, &request, &is_recorded);
+    *ret = !is_recorded;
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
 /* ---- writing the changes ----------------------------------------------------------------------- */
@@ -385,14 +401,15 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
     head->row.delete_version++;
     head_put_row(msg, slot, head, entry->index);
-    const struct row_delete_record record = {.log_index = entry->index,
-                                             .deleted_at_ms = command->time_ms,
-                                             .channel = head->channel,
-                                             .ranges = removal->ranges,
-                                             .ranges_count = removal->ranges_count,
-                                             .deleted_count = removal->deleted_count,
-                                             .already_deleted = removal->already_deleted,
-                                             .origin = command->delete_.origin};
+    struct row_delete_record record = {.log_index = entry->index,
+                                       .deleted_at_ms = command->time_ms,
+                                       .channel = head->channel,
+                                       .ranges = removal->ranges,
+                                       .ranges_count = removal->ranges_count,
+                                       .deleted_count = removal->deleted_count,
+                                       .already_deleted = removal->already_deleted,
+                                       .origin = command->delete_.origin};
+    record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
     delete_put_record(msg, slot, &record);
     if ((command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
@@ -423,6 +440,12 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
+/* Whether a request may be meant for a forgotten channel: its name has had no message since. */
+static bool may_mean_forgotten(const struct head *head, const struct command *command)
+{
+    return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
+}
+
 enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command *command = entry->command;
@@ -431,8 +454,11 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     enum err err = head_get(msg, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = take_ranges(msg, head, &command->delete_, &removal, why);
+    if (err == OK && may_mean_forgotten(head, command))
+        err = forget_seal(msg, slot, entry, head->channel, why);
     if (err != OK)
         return err;
+
     enum outcome outcome = DELETE_NOTHING;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
@@ -441,10 +467,14 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
             err = msg_apply_flush(msg, why);
         if (err == OK)
             err = compute_changes(msg, head, &removal, why);
+        bool is_logged = false;
+        if (err == OK)
+            err = needs_record(msg, head, command, &removal, &is_logged, why);
         if (err != OK)
             return err;
-        outcome = needs_record(command, &removal) ? DELETE_LOGGED : DELETE_REPEATED;
+        outcome = is_logged ? DELETE_LOGGED : DELETE_REPEATED;
     }
+
     if (outcome == DELETE_LOGGED)
         write_changes(msg, slot, head, entry, &removal);
     set_result(entry, head, &removal, outcome);
@@ -458,8 +488,14 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = take_ranges(reader, head, &command->delete_, &removal, why);
-    if (err == OK && !is_beyond_last(head, command) && removal.ranges_count > 0)
+    if (err == OK && may_mean_forgotten(head, command))
+        err = forget_find_unsealed(reader->store, reader->snapshot, slot->id, head->channel, &(uint64_t){0}, why);
+
+    if (err == OK && !is_beyond_last(head, command) && removal.ranges_count > 0) {
         err = compute_changes(reader, head, &removal, why);
+        if (err == OK)
+            err = needs_record(reader, head, command, &removal, &(bool){false}, why);
+    }
     reader->has_passed_damage = false; /* delete_apply reports the damage */
     return err;
 }

@@ -10,6 +10,9 @@
  * - The channel row is removed. Its single deleted range stays under a pseudonym (store/forgotten.h), so that a new
  *   channel with this name uses no seq again. A last delete record says that the channel is gone, and causes a purge.
  *
+ * A later request to delete messages of the channel finds nothing, and cannot leave a record. It *seals* the row of the
+ * pseudonym instead, so that no undo brings the messages back. An erasure seals it at once.
+ *
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
  * intermediate state is valid, even if a new message then keeps the channel alive.
@@ -30,44 +33,87 @@ struct forget {
     struct channel channel;
     struct channel_trace trace;
     uint64_t name_key;
+    bool erases;
     struct forget_progress at;
     uint64_t steps;
 };
 
 /* ---- the last seq of a forgotten name --------------------------------------------------------- */
 
-static enum err read_seq(const struct msg *msg, uint32_t slot, struct channel pseudonym, uint64_t *ret, struct why *why)
+static enum err read_forgotten(const struct msg *msg, uint32_t slot, struct channel pseudonym, struct forgotten *ret,
+                               struct why *why)
 {
     enum err err = store_get_forgotten(msg->store, msg->snapshot, slot, pseudonym, ret);
-    if (err == OK && *ret > MSG_SEQ_MAX)
+    if (err == OK && ret->last_seq > MSG_SEQ_MAX)
         err = ERR_CORRUPT;
     return err == OK ? OK : why_set(why, err, "cannot read a forgotten seq of slot %u", slot);
+}
+
+static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pseudonym, struct forgotten old,
+                          struct forgotten new)
+{
+    struct row_deleted old_row = row_forgotten(old), row = row_forgotten(new);
+    if (old.last_seq > 0)
+        slot_sub(slot, row_deleted_hash(slot->id, pseudonym, &old_row));
+    slot_add(slot, row_deleted_hash(slot->id, pseudonym, &row));
+    store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
 /* The name may have been forgotten before. Its row then stays as it is if the channel has used no seq since. */
 static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 {
-    struct slot *slot = forget->slot;
     struct pseudonym space;
     struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &space);
-    uint64_t old_seq;
-    enum err err = read_seq(forget->msg, slot->id, pseudonym, &old_seq, NULL);
-    if (err != OK || seq <= old_seq)
+    struct forgotten old;
+    enum err err = read_forgotten(forget->msg, forget->slot->id, pseudonym, &old, NULL);
+    if (err == OK && seq > old.last_seq)
+        put_forgotten(forget->msg, forget->slot, pseudonym, old, (struct forgotten){seq, forget->erases});
+    return err;
+}
+
+enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
+                     struct why *why)
+{
+    if (slot->state.forgotten == 0)
+        return OK;
+
+    struct pseudonym space;
+    struct channel pseudonym = pseudonym_of(channel, slot->state.name_key, &space);
+    struct forgotten old;
+    enum err err = msg_apply_flush(msg, why); /* the seal may be in the open batch */
+    if (err == OK)
+        err = read_forgotten(msg, slot->id, pseudonym, &old, why);
+    if (err != OK || old.last_seq == 0 || old.is_sealed)
         return err;
-    struct row_deleted old = row_forgotten(old_seq), row = row_forgotten(seq);
-    if (old_seq > 0)
-        slot_sub(slot, row_deleted_hash(slot->id, pseudonym, &old));
-    slot_add(slot, row_deleted_hash(slot->id, pseudonym, &row));
-    store_put_deleted(forget->msg->batch, slot->id, pseudonym, &row);
+
+    put_forgotten(msg, slot, pseudonym, old, (struct forgotten){old.last_seq, .is_sealed = true});
+    /* A delta has no rows of pseudonyms. So a replica that misses this entry needs a full copy, as after a FORGET. */
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     return OK;
+}
+
+enum err forget_find_unsealed(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              struct channel channel, uint64_t *ret_last_seq, struct why *why)
+{
+    struct slot_state state;
+    struct forgotten found = {0};
+    enum err err = slot_read_state(store, snapshot, slot, &state, why);
+    if (err == OK && state.forgotten != 0) {
+        struct pseudonym space;
+        const struct msg reader = {.store = store, .snapshot = snapshot};
+        err = read_forgotten(&reader, slot, pseudonym_of(channel, state.name_key, &space), &found, why);
+    }
+    *ret_last_seq = found.is_sealed ? 0 : found.last_seq;
+    return err;
 }
 
 enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key, uint64_t slot_base,
                          uint64_t *ret, struct why *why)
 {
-    uint64_t seq;
+    struct forgotten forgotten;
     struct pseudonym space;
-    enum err err = read_seq(msg, slot, pseudonym_of(channel, name_key, &space), &seq, why);
+    enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &space), &forgotten, why);
+    uint64_t seq = forgotten.last_seq;
     /* slot_base is the number of seqs that restores have skipped. Add it to `seq`, because after the backup was taken,
      * the name may have been reused with seqs above `seq`. If the sum could get too large, use the higher of the
      * two. */
@@ -255,6 +301,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,
+                            .erases = command->origin.erases,
                             .at = head->row.forgotten,
                             .trace = {.number = head->row.number, .token_prefix = command->token_prefix},
                             .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};

@@ -10,6 +10,9 @@
  * A job that a legal hold has kept from finishing ends with END_HELD instead. The index of users then keeps its rows,
  * because a later job finds the held messages through them.
  *
+ * A job that loses its channel id or prefix at its end keeps the numbers of the channels that these selected. A number
+ * does not reveal a name, and lets an undo see that the job had asked for the messages of a channel that was empty.
+ *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  */
 #include "msg/apply/jobs.h"
@@ -24,6 +27,7 @@ void job_keep(struct arena *arena, struct row_delete_job *row)
     row->job = arena_copy(arena, row->job);
     fields_keep(arena, delete_origin_fields(&row->origin));
     fields_keep(arena, selection_fields(&row->selection));
+    row->channel_numbers = arena_copy(arena, row->channel_numbers);
 }
 
 enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret, struct why *why)
@@ -252,16 +256,78 @@ static uint8_t next_state(uint8_t state, uint8_t step)
     return state;
 }
 
+/* Appends the numbers of the channels that have the selection's id. There is one for each type at most. */
+static enum err list_channels_with_id(struct job_source source, const struct selection *selection, struct buf *numbers)
+{
+    struct store_value value;
+    enum err err = OK;
+    store_value_init(&value);
+    for (uint32_t type = 0; type <= UINT8_MAX && (err == OK || err == ERR_NOT_FOUND); type++) {
+        const struct channel channel = {(uint8_t)type, selection->channel_id};
+        if (!selection_has_channel(selection, channel))
+            continue;
+
+        struct row_channel row;
+        err = store_get_channel(source.store, source.snapshot, source.slot, channel, &value, &row);
+        if (err == OK)
+            buf_put_le64(numbers, row.number);
+    }
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* Appends the numbers of the channels that have the selection's prefix. Stops when they are too many for a list. */
+static enum err list_channels_with_prefix(struct job_source source, const struct selection *selection,
+                                          struct buf *numbers)
+{
+    struct store_iter *iter =
+        store_iter_channels(source.store, source.snapshot, source.slot, type_filter_get(selection->channel_type),
+                            selection->channel_prefix, (struct channel){0});
+    for (uint32_t count = 0; count <= JOB_CHANNELS_MAX && store_iter_next(iter); count++)
+        buf_put_le64(numbers, store_iter_channel_row(iter)->number);
+    return store_iter_done(iter);
+}
+
+/* Sets row->channels and row->channel_numbers if the job is about to lose its channel id or prefix. */
+static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+{
+    const struct selection *selection = &row->selection;
+    struct selection left = *selection;
+    selection_withhold(&left);
+    if ((left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
+        return OK;
+
+    bool has_id = selection->channel_id.len > 0;
+    uint32_t slot_count = store_identity(source.store)->slot_count;
+    if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
+        row->channels = JOB_CHANNELS_NONE;
+        return OK;
+    }
+
+    struct buf numbers = BUF_INIT;
+    enum err err = (has_id ? list_channels_with_id : list_channels_with_prefix)(source, selection, &numbers);
+    if (err == OK && numbers.len <= JOB_CHANNELS_MAX * sizeof(uint64_t)) {
+        row->channels = JOB_CHANNELS_LISTED;
+        row->channel_numbers = arena_copy(source.arena, buf_bytes(&numbers));
+    }
+    buf_done(&numbers);
+    return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
+}
+
 /* Ends a job. `row` already has its final state, and still has its names. */
 static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
                     struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
     assert(row->state != DELETE_JOB_RUNNING);
+    enum err err = list_channels(source_of(msg, slot->id), row, why);
+    if (err != OK)
+        return err;
+
     if (row->state == DELETE_JOB_DONE) {
         assert(command->step == DELETE_JOB_END); /* after any other end, a later job needs the index of users */
         struct hash128 gone;
-        enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
+        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
             entry_discard(msg);
             return err;
@@ -271,6 +337,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
             store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                    (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
+
     row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
     row->deletes = command->deletes;
@@ -372,11 +439,17 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     enum err err = read_concerned(source_of(reader, slot), command, &concerned, why);
     if (err != OK || concerned.jobs.count == 0)
         return err;
-    bool finishes = command->step == DELETE_JOB_END && concerned.jobs.rows[0].state == DELETE_JOB_RUNNING;
-    if (!finishes)
+
+    struct row_delete_job *job = &concerned.jobs.rows[0];
+    uint8_t state = next_state(job->state, command->step);
+    if (state == job->state)
         return OK;
+    err = list_channels(source_of(reader, slot), job, why);
+    if (err != OK || state != DELETE_JOB_DONE)
+        return err;
+
     struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
-    err = user_channels_remove(reader->store, batch, slot, &concerned.jobs.rows[0], &(struct hash128){0}, why);
+    err = user_channels_remove(reader->store, batch, slot, job, &(struct hash128){0}, why);
     store_batch_free(batch);
     return err;
 }

@@ -24,6 +24,13 @@ bool floor_decode(struct bytes value, struct floor *ret)
     return codec_is_done(&codec);
 }
 
+void floor_encode(struct floor floor, struct buf *out)
+{
+    struct codec codec = codec_writer(out);
+    if (floor.index != 0)
+        floor_fields(&codec, &floor);
+}
+
 static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 {
     /* A floor that goes back would promise delete records that are gone. */
@@ -31,12 +38,10 @@ static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
     assert(floor.requested >= slot->state.floor.requested);
     assert(floor.requested <= floor.index); /* floor_decode requires it */
     struct buf buf = BUF_INIT;
-    struct codec codec = codec_writer(&buf);
-    if (slot->state.floor.index != 0)
-        floor_fields(&codec, &slot->state.floor);
+    floor_encode(slot->state.floor, &buf);
     slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
     buf_clear(&buf);
-    floor_fields(&codec, &floor);
+    floor_encode(floor, &buf);
     slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf));
     buf_done(&buf);

@@ -362,6 +362,12 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
+/* Seals the name of a forgotten channel (store/forgotten.h), if `channel` has such a name. It may write the open batch. */
+MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
+                              struct why *why);
+/* Reads the last seq of the forgotten channel with this name; 0: there is none, or it is sealed. Thread: any */
+MUST_USE enum err forget_find_unsealed(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                       struct channel channel, uint64_t *ret_last_seq, struct why *why);
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
@@ -369,6 +375,7 @@ MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct
 /* Decodes the value of STORE_SLOT_FLOOR. An empty value gives the floor of a new slot. Returns false if the value is
  * malformed. */
 MUST_USE bool floor_decode(struct bytes value, struct floor *ret);
+void floor_encode(struct floor floor, struct buf *out); /* appends nothing for the floor of a new slot */
 /* Returns the floor after a RAISE_FLOOR command whose entry has the log index `index`. kept_count is not updated. */
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index);
 bool floor_removes(struct floor floor, const struct row_delete_record *record);

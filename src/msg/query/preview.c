@@ -138,14 +138,20 @@ static enum err first_visible_after(const struct preview *preview, uint64_t *ret
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
-/* For a `keep` or `before` delete that must also purge its messages from the files (`erase`): makes the range start
- * at seq 1 and end just before the first kept message, because messages that were deleted earlier may still be in
- * the files. */
-static enum err widen_for_erase(struct preview *preview, struct why *why)
+/* Makes the range of a `keep` or `before` delete cover all that the request asks for, also what is deleted already: from
+ * seq 1 to just before the first kept message. An undo must not bring these messages back, and an erase must purge them.
+ *
+ * The times of deleted messages are unknown, so for `before` this may be more than it asks for. `keep` cannot mean the
+ * last seqs, unless it is to purge everything but the messages that it keeps. */
+static enum err widen(struct preview *preview, const struct msg_delete_request *request, struct why *why)
 {
-    uint64_t kept = preview->view->first_seq;
+    const struct view *view = preview->view;
+    uint64_t kept = view->first_seq;
     enum err err = preview->count == 0 ? OK : first_visible_after(preview, &kept, why);
-    uint64_t end = kept == 0 ? preview->view->last_seq : kept - 1;
+    uint64_t end = kept == 0 ? view->last_seq : kept - 1;
+    if (request->form == MSG_DELETE_KEEP && !request->erase)
+        end = MIN(end, view->last_seq - MIN(request->keep, view->last_seq));
+
     preview->count = 0;
     return err != OK || end == 0 ? err : add_range(preview, 1, end, false, why);
 }
@@ -189,13 +195,18 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     uint32_t capacity = request->form == MSG_DELETE_RANGES ? request->ranges_count : 1;
     preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
     err = resolve(&preview, request, why);
-    if (err == OK && request->erase && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = widen_for_erase(&preview, why);
+    if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
+        err = widen(&preview, request, why);
+
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
-        return OK;
+        err = OK;
+    } else if (err == OK) {
+        err = fill_result(&preview, ret, why);
     }
-    return err == OK ? fill_result(&preview, ret, why) : err;
+    if (err == OK && view->last_seq == 0)
+        err = forget_find_unsealed(view->store, view->snapshot, view->slot, view->channel, &ret->unsealed_seq, why);
+    return err;
 }
 
 enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,

@@ -391,7 +391,7 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
     if (walk.is_due && walk.seqs.count > 0)
-        add_delete(checker, item, walk.seqs.items, walk.seqs.count, "ttl");
+        add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
     if (walk.is_due && walk.seqs.count > WHOLE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);

@@ -78,7 +78,8 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
     assert(is->family != STORE_MESSAGES);
     assert(is->family != STORE_CHANNELS);
     /* An older source must not bring back the name of a forgotten channel. */
-    assert(merge->source == merge->decider || catalog_find(merge->decider, is->channel) != NULL);
+    assert(merge->source == merge->decider || is->channel.id.len == 0 ||
+           catalog_find(merge->decider, is->channel) != NULL);
     if (is->family == STORE_DEDUP) {
         struct generation *generation = merge_find_generation(merge, is->number);
         if (generation == NULL)
@@ -90,6 +91,7 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
     if (is->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, is->slot, &is->record); /* also writes its index rows */
         merge->state.delete_records++;
+        merge->state.floor.kept_count += is->number <= merge->state.floor.index;
     } else if (is->family == STORE_USERS && is->kind == STORE_USERS_JOB) {
         store_put_delete_job(merge->batch, is->slot, NULL, &is->delete_job); /* likewise */
     } else {
@@ -122,7 +124,7 @@ static enum err take_message(struct msg_merge *merge, const struct snapshot_row 
         supply_message(merge, channel, row);
         return OK;
     }
-    if (merge->undo == NULL)
+    if (merge->undo == NULL || merge->source == merge->decider)
         return OK;
     enum err err = undo_admit(merge, row, &channel, why);
     if (err == OK && channel != NULL) {
@@ -163,7 +165,7 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
 /* ---- the catalog of the deciding source -------------------------------------------------------------- */
 
 /* Copies a slot value (enum store_slot_key) to the new slot. The values about the old cluster's nodes are dropped.
- * msg_merge_end writes STATE and SEQ_BASE. */
+ * msg_merge_end writes STATE, SEQ_BASE and FLOOR. */
 static enum err take_value(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -174,6 +176,10 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
         key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE || key == STORE_SLOT_PURGED_EVERYWHERE;
     if (key == STORE_SLOT_FLOOR && !floor_decode(value, &merge->state.floor))
         return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
+    if (key == STORE_SLOT_FLOOR) {
+        merge->state.floor.kept_count = 0; /* put_row counts the records that are really there */
+        return OK;
+    }
     if (key == STORE_SLOT_NAME_KEY)
         merge->state.name_key = reader_le64(&reader);
     if (key == STORE_SLOT_SEQ_BASE)
@@ -215,18 +221,49 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct snapshot_ro
     return OK;
 }
 
-/* The decider has the record itself if the channel was forgotten since. */
+/* Whether the decider has the channel that the current source has under this name, and not a later one. */
+static bool is_same_channel(struct msg_merge *merge, struct channel name)
+{
+    const struct listed_channel *now = catalog_find(merge->decider, name), *then = catalog_find(merge->source, name);
+    return now != NULL && then != NULL && now->row.number == then->row.number;
+}
+
+/* If the channel was forgotten after this source, a newer one has the record without the name. */
 static enum err take_record(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     const struct store_row *is = &row->is;
-    struct row_delete_record stored;
-    bool is_left_out = is->number <= merge->complete_after && !delete_is_requested(&is->record.origin);
-    if (!is_left_out || is->number <= merge->state.floor.index)
+    if (is->number > merge->complete_after || floor_removes(merge->state.floor, &is->record))
         return OK;
+
+    struct row_delete_record stored;
     enum err err = store_get_delete_record(merge->options.store, NULL, is->slot, is->number, &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
-    if (catalog_find(merge->decider, is->channel) != NULL)
+
+    if (is->channel.id.len == 0 || is_same_channel(merge, is->channel))
+        put_row(merge, row);
+    return OK;
+}
+
+static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+{
+    const struct row_delete_job *job = &row->is.delete_job;
+    const struct floor floor = merge->state.floor;
+    if (!snapshot_leaves_out_jobs(merge->decider->scope.since, floor) || snapshot_has_job(merge->complete_after, job))
+        return OK;
+    if (!job->blocks && job->changed_index <= floor.requested) /* it has expired since */
+        return OK;
+
+    struct row_delete_job stored;
+    enum err err =
+        store_get_delete_job(merge->options.store, NULL, row->is.slot, job->log_index, &merge->value, &stored);
+    if (err != ERR_NOT_FOUND)
+        return merge_fault(merge, err, why);
+
+    /* The block may have been lifted after this source, and so long ago that the job has expired. */
+    if (job->blocks && merge->source->scope.index < floor.requested)
+        merge->result.lacks_history = true;
+    else
         put_row(merge, row);
     return OK;
 }
@@ -247,10 +284,12 @@ static enum err take_row(void *arg, const struct snapshot_row *row, struct why *
         err = take_dedup_row(merge, row, why);
     else if (row->is.family == STORE_DELETE_LOG)
         err = take_record(merge, row, why);
+    else if (row->is.family == STORE_USERS && row->is.kind == STORE_USERS_JOB)
+        err = take_job(merge, row, why);
     return err == OK ? merge_write_if_full(merge, why) : err;
 }
 
-enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope, struct why *why)
+void msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope)
 {
     assert(merge->source == NULL);
     assert(scope.slot == merge->options.slot);
@@ -259,7 +298,6 @@ enum err msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope s
         merge->decider = merge->source;
         merge->complete_after = scope.since;
     }
-    return merge->undo == NULL ? OK : undo_begin_source(merge, why);
 }
 
 enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why)
@@ -273,37 +311,40 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
     return merge->source->is_complete;
 }
 
-static enum err end_supplier(struct msg_merge *merge, bool is_whole, struct why *why)
+/* has_catalog: the source has given all its rows but the messages. */
+static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
     const struct snapshot_scope *scope = &merge->source->scope;
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
+
     merge->may_repeat_rows = merge->has_supplied_rows;
-    if (is_whole && scope->index >= merge->complete_after)
+    if (has_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
-    enum err err = merge->undo == NULL ? OK : undo_end_source(merge, is_whole, why);
     msg_catalog_free(merge->source);
-    return err;
 }
 
 enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why)
 {
     assert(merge->source != NULL);
-    bool is_decider = merge->source == merge->decider;
+    const struct snapshot_scope scope = merge->source->scope;
     enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
+    bool is_whole = counts != NULL && err == OK;
+
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
         struct merged_channel *merged = merged_of(merge, channel);
         ranges_subtract(&merged->missing, &merged->found);
         ranges_done(&merged->found);
     }
-    enum err ended = is_decider ? OK : end_supplier(merge, counts != NULL && err == OK, why);
+    if (merge->source != merge->decider)
+        end_supplier(merge, is_whole, is_whole || (counts == NULL && merge->source->is_complete));
     merge->source = NULL;
-    if (ended == OK)
-        ended = merge_write(merge, why);
-    if (ended != OK)
-        return ended;
-    return err == OK && is_decider && merge->options.undo != NULL ? undo_begin(merge, why) : err;
+
+    enum err ended = merge_write(merge, why);
+    if (ended == OK && merge->undo != NULL)
+        ended = undo_end_source(merge, scope, is_whole, why);
+    return ended != OK ? ended : err;
 }
 
 bool msg_merge_needs_source(const struct msg_merge *merge)
@@ -327,7 +368,17 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
     store_value_init(&merge->value);
     arena_init(&merge->arena);
     merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
+    if (options->undo != NULL)
+        merge->undo = undo_new(options->undo, options->slot);
     return merge;
+}
+
+/* Writes a slot value that belongs to the digest, and empties `value`. */
+static void put_value(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
+{
+    store_put_slot_value(merge->batch, merge->options.slot, key, buf_bytes(value));
+    merge_add_hash(merge, msg_slot_value_hash(merge->options.slot, key, buf_bytes(value)));
+    buf_clear(value);
 }
 
 enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret, struct why *why)
@@ -338,16 +389,22 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     merge->state.seq_base += merge->options.seq_margin;
+    merge->result.lacks_history |= merge->complete_after > 0;
+
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);
     if (err == OK && merge->decider != NULL)
         err = channels_finish(merge, why);
     if (err != OK)
         return err;
-    struct buf base = BUF_INIT;
-    buf_put_le64(&base, merge->state.seq_base);
-    store_put_slot_value(merge->batch, slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base));
-    merge_add_hash(merge, msg_slot_value_hash(slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base)));
-    buf_done(&base);
+
+    struct buf value = BUF_INIT;
+    buf_put_le64(&value, merge->state.seq_base);
+    put_value(merge, STORE_SLOT_SEQ_BASE, &value);
+    floor_encode(merge->state.floor, &value);
+    if (value.len > 0)
+        put_value(merge, STORE_SLOT_FLOOR, &value);
+    buf_done(&value);
+
     store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
     store_put_applied(merge->batch, slot, &(struct row_applied){applied.index, applied.term, merge->digest});
     merge->result.channels = merge->state.channels;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: the state of a merge, which merge.c, channels.c and undo.c share. Thread: as
+/* Private header of src/msg/snapshot: the state of a merge, which merge.c, channels.c and the undo share. Thread: as
  * msg/snapshot.h. */
 #ifndef MSG_SNAPSHOT_MERGING_H
 #define MSG_SNAPSHOT_MERGING_H
@@ -25,14 +25,15 @@ struct msg_merge {
     struct msg_catalog *decider; /* owned; NULL: there was no source yet */
     struct msg_catalog *source;  /* the current one; owned, unless it is the decider */
     struct arena arena;          /* owned; the merged channels */
-    /* The dedup rows and delete records that a differential decider leaves out are all written above this log index. */
+    /* Of the dedup rows, delete records and jobs that a differential decider leaves out, all are written that have last
+     * changed above this log index. */
     uint64_t complete_after;
     /* Whether any source has supplied dedup rows, and whether one before the current source has. */
     bool has_supplied_rows, may_repeat_rows;
     struct slot_state state;
     struct hash128 digest;
     struct msg_merge_result result;
-    struct undo *undo; /* owned; NULL: the slot has no delete to take back */
+    struct undo *undo; /* owned; NULL: the restore takes nothing back */
 };
 
 static inline void merge_add_hash(struct msg_merge *merge, struct hash128 hash)
@@ -60,19 +61,18 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 MUST_USE enum err channels_finish(struct msg_merge *merge, struct why *why);
 
 /* ---- undo.c ---------------------------------------------------------------------------------------- */
-/* Removes the delete or job of options.undo from the rows of the deciding source, and sets merge->undo if it has
- * deleted something in this slot. All other functions need merge->undo. */
-MUST_USE enum err undo_begin(struct msg_merge *merge, struct why *why);
-/* Finds the seqs that the current source may return. */
-MUST_USE enum err undo_begin_source(struct msg_merge *merge, struct why *why);
-/* Sets *ret to the channel into which a message of the current source returns, or to NULL if it does not. */
+struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot);
+void undo_free(struct undo *undo); /* NULL is allowed */
+/* Sets *ret to the channel into which a message of the current source returns, or to NULL if it does not. The deciding
+ * source has no such message. */
 MUST_USE enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message, struct listed_channel **ret,
                              struct why *why);
-/* Errors: ERR_CONFLICT  the delete log does not reach back to this source */
-MUST_USE enum err undo_end_source(struct msg_merge *merge, bool is_whole, struct why *why);
+/* Call it after each source, when its rows are written. is_whole: it has had all its rows.
+ * Errors: ERR_CONFLICT  as msg_merge_end_source */
+MUST_USE enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, bool is_whole, struct why *why);
 bool undo_needs_source(const struct undo *undo);
-/* Writes the user rows of the messages that have returned, and reports and cancels the jobs that have not seen them. */
+/* Removes the undone records and jobs, writes the user rows of the messages that have returned, and reports the result.
+ * Errors: ERR_NOT_FOUND, ERR_CONFLICT  as msg_merge_end */
 MUST_USE enum err undo_end(struct msg_merge *merge, struct why *why);
-void undo_free(struct undo *undo); /* NULL is allowed */
 
 #endif

@@ -5,11 +5,13 @@
  * Sends do not write the row of their channel, so each channel row is first brought up to its last message. All other
  * rows are sent as they are stored. The hashes of the rows of a full backup are checked against the slot's digest.
  *
- * A differential backup has all channels, deleted ranges, edits, users and jobs, so it never depends on an older source
- * to know what is gone. It leaves out only rows that an older source may supply: see has_record and has_dedup_row.
+ * A differential backup has all channels, deleted ranges, edits and users, so it never depends on an older source to know
+ * which messages and names are gone. It leaves out only rows that an older source may supply: see has_record, has_dedup_row
+ * and find_jobs. It also leaves out the proofs of purges, for which a restore has no use.
  */
 #include <stdlib.h>
 
+#include "msg/apply/jobs.h"
 #include "msg/install/installing.h"
 #include "msg/snapshot/rows.h"
 
@@ -25,6 +27,7 @@ enum section {
     SECTION_RECORDS,
     SECTION_EDITS,
     SECTION_DEDUP,
+    SECTION_JOBS, /* only in a differential backup. In a full one, SECTION_USERS has them */
     SECTION_USERS,
     SECTION_MESSAGES,
     SECTIONS
@@ -57,6 +60,9 @@ struct msg_snapshot {
     struct changed_channel *changed, **last_changed;
     struct changed_channel *sending; /* the channel whose messages come next */
     size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
+    /* The numbers of the channels whose records may have lost their name after `since`. Owned; the values mean nothing. */
+    struct map *renamed;
+    struct ranges jobs; /* owned; the log indexes of the jobs to send. The cursor has the last one sent */
 };
 
 struct hash128 row_hash(const struct store_row *row)
@@ -85,6 +91,95 @@ struct hash128 row_hash(const struct store_row *row)
     return (struct hash128){0};
 }
 
+/* ---- what a differential backup has of the slot's history -------------------------------------------- */
+
+bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor)
+{
+    return floor.requested <= since;
+}
+
+bool snapshot_has_job(uint64_t since, const struct row_delete_job *job)
+{
+    return job->state == DELETE_JOB_RUNNING || job->is_partial || job->changed_index > since;
+}
+
+static bool note_job(void *jobs, const struct job_entry *entry)
+{
+    ranges_add(jobs, entry->log_index, entry->log_index);
+    return true;
+}
+
+/* Finds the jobs of snapshot_has_job through their indexes, so that the others are not even read. */
+static enum err find_jobs(struct msg_snapshot *snapshot, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    uint64_t since = snapshot_leaves_out_jobs(snapshot->since, source->state.floor) ? snapshot->since : 0;
+    const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
+                                      jobs_all_of(JOB_INDEX_PARTIAL)};
+    enum err err = OK;
+    for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
+        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &snapshot->jobs);
+    return err == OK ? OK : source_fault(source, err, "delete jobs", why);
+}
+
+/* Notes the channels that were forgotten after `since`. */
+static enum err find_forgotten(struct msg_snapshot *snapshot, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    if (source->state.forgotten <= snapshot->since)
+        return OK;
+
+    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, NULL,
+                                                    snapshot->since + 1, source->state.forgotten);
+    while (store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (record->trace.is_last)
+            map_put_u64(snapshot->renamed, record->trace.number, snapshot);
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : source_fault(source, err, "delete log", why);
+}
+
+/* An older record is left out, unless an older source may have it with the name of a channel that it has lost since. */
+static bool has_record(const struct msg_snapshot *snapshot, const struct row_delete_record *record)
+{
+    return record->log_index > snapshot->since ||
+           (record->channel.id.len == 0 && map_find_u64(snapshot->renamed, record->trace.number) != NULL);
+}
+
+static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
+{
+    struct msg_source *source = snapshot->source;
+    struct chunk_writer *writer = &snapshot->writer;
+    const struct ranges *jobs = &snapshot->jobs;
+    for (size_t i; (i = ranges_first_ending_from(jobs, writer->at.number + 1)) < jobs->count;) {
+        uint64_t log_index = MAX(jobs->items[i].start, writer->at.number + 1);
+        struct store_row row = {STORE_USERS, source->slot, .number = log_index, .kind = STORE_USERS_JOB};
+        enum err err = store_get_delete_job(source->store, source->snapshot, source->slot, log_index, &source->value,
+                                            &row.delete_job);
+        if (err != OK)
+            return source_fault(source, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "delete jobs", why);
+        if (!source_add_row(writer, &row))
+            break;
+        writer->at.number = log_index;
+    }
+    return OK;
+}
+
+/* Moves the cursor past the proofs and the jobs, which come before the index of users in their family. */
+static void skip_to_user_rows(struct msg_snapshot *snapshot)
+{
+    const struct store_row last_job = {STORE_USERS, snapshot->source->slot, .number = UINT64_MAX,
+                                       .kind = STORE_USERS_JOB, .delete_job.log_index = UINT64_MAX};
+    struct buf key = BUF_INIT, value = BUF_INIT;
+    store_row_encode(&last_job, &key, &value);
+    cursor_set_key(&snapshot->writer.at, buf_bytes(&key));
+    buf_done(&key);
+    buf_done(&value);
+}
+
+/* ---- opening and closing ----------------------------------------------------------------------------- */
+
 enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret, struct why *why)
 {
     struct msg_source *source;
@@ -106,7 +201,8 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struc
         msg_source_close(source);
         return err;
     }
-    struct msg_snapshot *snapshot = *ret = alloc_zero(sizeof(*snapshot));
+
+    struct msg_snapshot *snapshot = alloc_zero(sizeof(*snapshot));
     snapshot->source = source;
     snapshot->since = since;
     snapshot->info.applied = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
@@ -117,6 +213,17 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struc
     arena_init(&snapshot->arena);
     snapshot->by_name = map_new();
     snapshot->last_changed = &snapshot->changed;
+    snapshot->renamed = map_new();
+
+    if (since != 0)
+        err = find_jobs(snapshot, why);
+    if (since != 0 && err == OK)
+        err = find_forgotten(snapshot, why);
+    if (err != OK) {
+        msg_snapshot_close(snapshot);
+        return err;
+    }
+    *ret = snapshot;
     return OK;
 }
 
@@ -136,6 +243,8 @@ void msg_snapshot_close(struct msg_snapshot *snapshot)
     buf_done(&snapshot->last_value);
     arena_done(&snapshot->arena);
     map_free(snapshot->by_name, NULL);
+    map_free(snapshot->renamed, NULL);
+    ranges_done(&snapshot->jobs);
     free(snapshot);
 }
 
@@ -164,6 +273,9 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
         err = source_find_suffix(snapshot->source, rows, snapshot->since, rows.row->last_seq, &first, &below, why);
     if (err != OK || (first == 0 && rows.row->deleted_count == 0 && rows.row->edited_count == 0))
         return err;
+
+    if (rows.row->deleted_count > 0) /* a FORGET may have stopped halfway */
+        map_put_u64(snapshot->renamed, rows.row->number, snapshot);
     struct changed_channel *channel = *snapshot->last_changed = arena_alloc(&snapshot->arena, sizeof(*channel));
     *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&snapshot->arena, rows.channel.id)},
                                         .appended = {first, rows.row->last_seq}};
@@ -250,13 +362,6 @@ static enum err add_channel(struct msg_snapshot *snapshot, const struct store_ro
 }
 
 /* ---- the rows of a differential backup --------------------------------------------------------------- */
-
-/* Older records of expiries and edits are left out, because their number grows with the messages. Those of a forgotten
- * channel stay, because an older source has them with the channel's name. */
-static bool has_record(const struct msg_snapshot *snapshot, const struct row_delete_record *record)
-{
-    return record->log_index > snapshot->since || delete_is_requested(&record->origin) || record->channel.id.len == 0;
-}
 
 /* A dedup row is left out if its message is: an older source has both or neither. The row of a deleted or edited
  * message stays, so that a retry does not store the old text again, whichever other sources a restore has. */
@@ -380,6 +485,8 @@ static enum err add_section(struct msg_snapshot *snapshot, struct why *why)
         [SECTION_EDITS] = STORE_INDEXES,     [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
     if (snapshot->section == SECTION_VALUES)
         return source_add_values(&snapshot->writer, why);
+    if (snapshot->section == SECTION_JOBS)
+        return add_jobs(snapshot, why);
     if (snapshot->section != SECTION_MESSAGES)
         return add_family(snapshot, families[snapshot->section], why);
     return snapshot->since == 0 ? source_add_messages(&snapshot->writer, why) : add_changed_messages(snapshot, why);
@@ -419,6 +526,8 @@ enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows
         snapshot->sending = snapshot->changed;
         writer->at.number = 0;
         writer->at.key_len = 0;
+        if (snapshot->section == SECTION_USERS && snapshot->since != 0)
+            skip_to_user_rows(snapshot);
     }
     assert(snapshot->ahead == NULL); /* no iterator stays open between two calls */
     enum err err = count_rows(snapshot, why);

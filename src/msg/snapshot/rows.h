@@ -7,7 +7,7 @@
 #define MSG_SNAPSHOT_ROWS_H
 
 #include "base/map.h"
-#include "msg/inner.h"
+#include "msg/apply/state.h"
 #include "msg/snapshot.h"
 #include "store/raw.h"
 #include "wire/chunk.h"
@@ -41,6 +41,11 @@ uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
 /* ---- read.c ---------------------------------------------------------------------------------------- */
 /* Returns the hash that the row adds to the digest of its slot. */
 struct hash128 row_hash(const struct store_row *row);
+/* Whether a backup since this log index leaves out any jobs. If the floor has passed that index, it has them all. An older
+ * source could otherwise supply a job that has changed and then expired. */
+bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor);
+/* Whether a backup that leaves out jobs has this one. */
+bool snapshot_has_job(uint64_t since, const struct row_delete_job *job);
 
 /* ---- catalog.c ------------------------------------------------------------------------------------- */
 struct message_sum {

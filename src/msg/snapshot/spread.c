@@ -14,12 +14,6 @@
 #include "msg/snapshot.h"
 #include "store/jobs.h"
 
-/*
- * The request that begins a job reaches all slots within this time. If a slot was read later and lacks the job, the job
- * has ended there and its row was removed. It must not begin there again, because it would delete newer messages.
- */
-enum { JOB_BEGINS_WITHIN_MS = 60000 };
-
 struct spread_job {
     struct spread_job *next;
     struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
@@ -206,7 +200,7 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         update_job(spread, job, &jobs.rows[i]);
     }
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
-        bool is_early = known_ms < job->row.began_ms + JOB_BEGINS_WITHIN_MS;
+        bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
         if (job->seen_slot != spread->slot + 1 && is_early)
             begin_job(spread, job);
     }

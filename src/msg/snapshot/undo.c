@@ -1,372 +1,370 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Takes back one delete or job in a merge. This is the only code that brings a deleted message back.
+ * Takes back deletes in a merge. This is the only code that brings a deleted message back.
  *
- * A message of an older source returns if a record of that delete covers it, no other delete record (also of an edit)
- * has covered it since that source, and its sender is not blocked. So the delete log must be complete since that source.
- * Channels are known by their numbers here, because the records of a forgotten channel have no name.
+ * A message of an older source returns if all of this is known. In doubt it stays deleted.
  *
- * The records of the delete and the row of the job are removed. Otherwise they would prove an erasure that no longer
- * holds, and the job would run again. For the same reason, a later job that has not seen the messages is no longer done.
+ * 1. The delete log and the jobs are complete since that source.
+ * 2. The first record that covers the message after that source is undone (undo_ids.c), so this record has removed it.
+ * 3. No other record covers it, and no other job selects it (undo_requests.c).
+ * 4. It was not edited after that source.
+ * 5. If an undone job has forgotten its channel, nothing has sealed that name since (store/forgotten.h).
+ *
+ * The sources come newest first, and the first one that has a message decides about it. Each message that an undone record
+ * has removed either returns, or is reported with the reason why not.
  */
 #include <stdlib.h>
 
-#include "msg/snapshot/merging.h"
+#include "msg/snapshot/undoing.h"
 #include "store/forgotten.h"
-#include "store/jobs.h"
 
-struct undone_channel {
-    struct undone_channel *next;
-    struct ranges deleted;    /* by the undone records */
-    struct ranges returned;   /* so far */
-    struct ranges returnable; /* from the current source */
-    /* If the undone job has forgotten the channel: its last seq, and the time. Otherwise 0. */
-    uint64_t forgotten_seq, forgotten_ms;
-};
+struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
+{
+    struct undo *undo = alloc(sizeof(*undo));
+    *undo = (struct undo){.wanted = wanted,
+                          .named_jobs = map_new(),
+                          .first_index = UINT64_MAX,
+                          .last_channel = &undo->channels,
+                          .by_number = map_new(),
+                          .by_sender = map_new(),
+                          .by_reason = map_new()};
+    arena_init(&undo->arena);
+    arena_init(&undo->jobs_arena);
 
-/* A user who has written a message of a channel that could return. */
-struct sender {
-    struct sender *next;
-    struct bytes name;
-    struct channel channel;
-    bool is_blocked;
-    struct row_user_channel row; /* covers the messages that have returned; first_seq 0: none has */
-};
-
-struct undo {
-    struct arena arena; /* owned; the channels and senders */
-    struct undone_channel *channels;
-    struct map *by_number; /* owned; row_channel.number -> struct undone_channel */
-    struct sender *senders;
-    struct map *by_sender;            /* owned; the channel's number and the user's name -> struct sender */
-    struct buf key;                   /* owned; of by_sender */
-    uint64_t first_index, last_index; /* of the undone records */
-    bool has_read_all;                /* a full source from before the first record was read */
-    bool lacks_log; /* the delete log is not complete since the current source, which therefore returns nothing */
-};
+    for (size_t i = 0; i < wanted->deletes_count; i++)
+        if (wanted->deletes[i].slot == slot)
+            ranges_add(&undo->named, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
+    for (size_t i = 0; i < wanted->jobs_count; i++)
+        map_put(undo->named_jobs, wanted->jobs[i], (void *)&wanted->jobs[i]);
+    return undo;
+}
 
 void undo_free(struct undo *undo)
 {
     if (undo == NULL)
         return;
     for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
-        ranges_done(&channel->deleted);
-        ranges_done(&channel->returned);
-        ranges_done(&channel->returnable);
+        later_records_done(&channel->later);
+        ranges_done(&channel->judged);
     }
+    ranges_done(&undo->named);
+    ranges_done(&undo->records);
+    map_free(undo->named_jobs, NULL);
     map_free(undo->by_number, NULL);
     map_free(undo->by_sender, NULL);
+    map_free(undo->by_reason, NULL);
     buf_done(&undo->key);
+    arena_done(&undo->jobs_arena);
     arena_done(&undo->arena);
     free(undo);
 }
 
-/* Returns the number of the channel of a record; 0: it is unknown. */
-static uint64_t number_of(struct msg_merge *merge, const struct row_delete_record *record)
+/* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
+
+/* Adds an empty channel with the name of a forgotten one. It has no retention limits, because those of the old source may
+ * have been lifted since. It has a new number, because the records that stay say that the old number is forgotten. */
+static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
+                                            const struct listed_channel *old)
 {
-    const struct listed_channel *channel = catalog_find(merge->decider, record->channel);
-    return channel == NULL ? record->trace.number : channel->row.number;
+    uint64_t index = channel->forgotten.index;
+    const struct row_channel row = {
+        .log_index = index, .created_ms = old->row.created_ms, .number = message_id_of(0, index, 0)};
+    return catalog_add_channel(merge->decider, old->name, &row);
 }
 
-static enum err refuse_short_log(const struct msg_merge *merge, struct why *why)
+/* Makes the seqs of the forgotten channel deleted seqs of its successor, which has skipped them or has none yet. */
+static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old)
 {
-    return why_set(
-        why, ERR_CONFLICT,
-        "the delete log of slot %u does not reach back to a source from before the delete, so the undo could "
-        "bring back other deleted messages: add the backups in between, or restore only older files",
-        merge->options.slot);
+    struct listed_channel *successor = channel->successor;
+    struct row_channel *row = &successor->row;
+    uint64_t last_seq = channel->forgotten.last_seq;
+    if (row->last_seq == 0) {
+        /* What was imported after the old source is unknown. So all earlier times count as imported, as they do whenever
+         * a forgotten name is used again. */
+        row->last_seq = last_seq;
+        row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
+        row->import_position = (struct import_position){channel->forgotten.time_ms, 1};
+        ranges_add(&successor->deleted, 1, last_seq);
+    }
+
+    struct ranges skipped = {0};
+    for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
+        struct range range = skipped_at(row->skipped, i);
+        if (range.start <= range.end && range.end > last_seq)
+            ranges_add(&skipped, MAX(range.start, last_seq + 1), range.end);
+    }
+    for (uint32_t i = 0; i < skipped_count(old->row.skipped) && skipped.count < SKIPPED_RANGES_MAX; i++) {
+        struct range range = skipped_at(old->row.skipped, i);
+        if (range.start <= range.end && range.end <= last_seq)
+            ranges_add(&skipped, range.start, range.end);
+    }
+    struct bytes encoded = skipped_encode(&skipped);
+    row->skipped = arena_copy(&merge->arena, encoded);
+    free((void *)encoded.data);
+    ranges_done(&skipped);
 }
 
-/* ---- removing the delete --------------------------------------------------------------------------- */
-
-static void remove_record(struct msg_merge *merge, const struct row_delete_record *record)
+/* Reads the time of the successor's first message. Its messages are all from newer sources, and so are written. */
+static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
 {
-    uint32_t slot = merge->options.slot;
-    if (merge->undo == NULL) {
-        merge->undo = alloc(sizeof(*merge->undo));
-        *merge->undo = (struct undo){.by_number = map_new(), .by_sender = map_new(), .first_index = record->log_index};
-        arena_init(&merge->undo->arena);
-    }
-    struct undo *undo = merge->undo;
-    struct undone_channel *channel = map_find_u64(undo->by_number, number_of(merge, record));
-    if (channel == NULL) {
-        channel = arena_alloc(&undo->arena, sizeof(*channel));
-        *channel = (struct undone_channel){.next = undo->channels};
-        undo->channels = channel;
-        map_put_u64(undo->by_number, number_of(merge, record), channel);
-    }
-    if (record->trace.is_last) {
-        channel->forgotten_seq = MIN(record->ranges[record->ranges_count - 1].end, MSG_SEQ_MAX);
-        channel->forgotten_ms = record->deleted_at_ms;
-    } else {
-        ranges_add_all(&channel->deleted, record->ranges, record->ranges_count);
-    }
-    assert_in_tests(record->log_index > undo->last_index);
-    assert_in_tests(merge->state.delete_records > 0);
-    undo->last_index = record->log_index;
-    store_remove_delete_record(merge->batch, slot, record);
-    merge_sub_hash(merge, row_delete_record_hash(slot, record));
-    merge->state.delete_records--;
-    merge->result.has_undone = true;
-    merge->result.undone += record->deleted_count;
-}
-
-/* Removes the records of a request, which begins at the log index `first`. Each later part names the one before. */
-static enum err remove_parts(struct msg_merge *merge, uint64_t first, struct why *why)
-{
-    struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, first, UINT64_MAX);
-    for (uint64_t previous = first; store_iter_next(iter);) {
-        const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (record->log_index == first || record->origin.previous_index == previous) {
-            remove_record(merge, record);
-            previous = record->log_index;
-        }
-    }
+    struct store_iter *iter = store_iter_messages(merge->options.store, NULL, merge->options.slot, channel->name,
+                                                  channel->forgotten.last_seq + 1, MSG_SEQ_MAX, false);
+    channel->latest_ms = store_iter_next(iter) ? store_iter_message(iter)->timestamp_ms : UINT64_MAX;
     return merge_fault(merge, store_iter_done(iter), why);
 }
 
-static enum err remove_delete(struct msg_merge *merge, uint64_t index, struct why *why)
+/* Sets channel->successor, unless the name was sealed, or was used and forgotten again. The records of such a channel in
+ * between have no name, so what they have asked for is unknown. */
+static enum err find_successor(struct msg_merge *merge, struct undone_channel *channel,
+                               const struct listed_channel *old, struct why *why)
 {
-    uint32_t slot = merge->options.slot;
-    struct row_delete_record record;
-    uint64_t first = 0;
-    enum err err;
-    while ((err = store_get_delete_record(merge->options.store, NULL, slot, index, &merge->value, &record)) == OK) {
-        if (!delete_is_requested(&record.origin))
-            return why_set(why, ERR_CONFLICT, "%u-%" PRIu64 " is an edit or an expiry, which cannot be undone", slot,
-                           index);
-        first = index;
-        index = record.origin.previous_index < index ? record.origin.previous_index : 0;
-    }
-    if (err != ERR_NOT_FOUND)
+    struct pseudonym space;
+    struct forgotten forgotten;
+    enum err err = store_get_forgotten(merge->options.store, NULL, merge->options.slot,
+                                       pseudonym_of(old->name, merge->state.name_key, &space), &forgotten);
+    if (err != OK || forgotten.is_sealed || forgotten.last_seq != channel->forgotten.last_seq)
         return merge_fault(merge, err, why);
-    return first == 0 ? OK : remove_parts(merge, first, why);
+
+    channel->successor = catalog_find(merge->decider, old->name);
+    if (channel->successor == NULL)
+        channel->successor = add_successor(merge, channel, old);
+    adopt_seqs(merge, channel, old);
+    return read_latest_ms(merge, channel, why);
 }
 
-static enum err remove_job(struct msg_merge *merge, struct bytes id, struct why *why)
+/* Sets *ret to the channel of the result that can take a message, or to NULL if there is none. */
+static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
+                            struct listed_channel **ret, struct why *why)
 {
-    uint32_t slot = merge->options.slot;
-    struct range indexes = {0};
-    struct store_iter *iter = store_iter_delete_jobs(merge->options.store, NULL, slot);
-    while (store_iter_next(iter)) {
-        const struct row_delete_job *job = store_iter_delete_job(iter);
-        if (!bytes_is_equal(job->job, id))
-            continue;
-        indexes = (struct range){job->log_index, job->ended_index != 0 ? job->ended_index : UINT64_MAX};
-        store_remove_delete_job(merge->batch, slot, job);
-        merge_sub_hash(merge, row_delete_job_hash(slot, job));
-        merge->result.has_undone = true;
-    }
-    enum err err = store_iter_done(iter);
-    if (err != OK || !merge->result.has_undone)
-        return merge_fault(merge, err, why);
-    if (indexes.start < merge->state.floor.requested) /* some of its records may be gone */
-        return refuse_short_log(merge, why);
-    iter = store_iter_delete_log(merge->options.store, NULL, slot, NULL, indexes.start, indexes.end);
-    while (store_iter_next(iter)) {
-        const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (bytes_is_equal(record->origin.request_id, id) && delete_is_requested(&record->origin))
-            remove_record(merge, record);
-    }
-    return merge_fault(merge, store_iter_done(iter), why);
-}
-
-enum err undo_begin(struct msg_merge *merge, struct why *why)
-{
-    assert(merge->undo == NULL);
-    assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows of the deciding source */
-    const struct msg_undo *wanted = merge->options.undo;
+    struct listed_channel *target = catalog_find(merge->decider, message->is.channel);
     enum err err = OK;
-    if (wanted->job.len > 0)
-        err = remove_job(merge, wanted->job, why);
-    else if (wanted->slot == merge->options.slot)
-        err = remove_delete(merge, wanted->index, why);
-    if (err == OK && merge->undo != NULL && merge->undo->first_index <= merge->state.floor.index)
-        return refuse_short_log(merge, why);
-    return err == OK ? merge_write(merge, why) : err;
+    if (target == NULL || target->row.number != channel->number) {
+        if (channel->successor == NULL && channel->forgotten.index != 0)
+            err = find_successor(merge, channel, message->listed, why);
+        bool is_in_order = message->is.message.timestamp_ms <= channel->latest_ms;
+        target = is_in_order ? channel->successor : NULL;
+    }
+
+    *ret = target != NULL && ranges_has(&target->deleted, message->is.number) ? target : NULL;
+    return err;
 }
 
 /* ---- the messages of a source ---------------------------------------------------------------------- */
 
-bool undo_needs_source(const struct undo *undo)
-{
-    return !undo->has_read_all;
-}
-
-enum err undo_begin_source(struct msg_merge *merge, struct why *why)
-{
-    assert(merge->source != merge->decider);
-    assert(store_batch_count(merge->batch) == 0); /* the search below must see all delete records */
-    struct undo *undo = merge->undo;
-    uint64_t index = merge->source->scope.index;
-    if (undo->has_read_all || index >= undo->last_index)
-        return OK;
-    undo->lacks_log = index < MAX(merge->state.floor.index, merge->complete_after);
-    if (undo->lacks_log)
-        return OK;
-    /* First collect in `returnable` what must not return, and then take the complement. */
-    struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, index + 1, UINT64_MAX);
-    while (store_iter_next(iter)) {
-        const struct row_delete_record *other = store_iter_delete_record(iter);
-        struct undone_channel *channel = map_find_u64(undo->by_number, number_of(merge, other));
-        if (channel != NULL)
-            ranges_add_all(&channel->returnable, other->ranges, other->ranges_count);
-    }
-    for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
-        struct ranges barred = channel->returnable;
-        channel->returnable = (struct ranges){0};
-        ranges_add_all(&channel->returnable, channel->deleted.items, channel->deleted.count);
-        ranges_subtract(&channel->returnable, &barred);
-        ranges_subtract(&channel->returnable, &channel->returned);
-        ranges_done(&barred);
-    }
-    return merge_fault(merge, store_iter_done(iter), why);
-}
-
-enum err undo_end_source(struct msg_merge *merge, bool is_whole, struct why *why)
+static enum err find_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
+                            struct sender **ret, struct why *why)
 {
     struct undo *undo = merge->undo;
-    const struct snapshot_scope *scope = &merge->source->scope;
-    for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
-        ranges_done(&channel->returnable);
-    bool is_refused = undo->lacks_log && is_whole; /* a slot that has broken off may come again, and be newer */
-    undo->lacks_log = false;
-    undo->has_read_all |= is_whole && scope->since == 0 && scope->index < undo->first_index;
-    return is_refused ? refuse_short_log(merge, why) : OK;
-}
-
-static bool note_block(void *is_blocked, const struct job_entry *entry)
-{
-    (void)entry;
-    *(bool *)is_blocked = true;
-    return false;
-}
-
-static enum err find_sender(struct msg_merge *merge, const struct snapshot_row *message, struct sender **ret,
-                            struct why *why)
-{
-    struct undo *undo = merge->undo;
-    struct bytes name = message->is.message.body.from_uid;
     if (name.len > MESSAGE_FROM_UID_MAX_BYTES)
         return why_set(why, ERR_CORRUPT, "a name in slot %u is too long", merge->options.slot);
+
     buf_clear(&undo->key);
-    buf_put_le64(&undo->key, message->listed->row.number);
+    buf_put_le64(&undo->key, channel->number);
     buf_append_bytes(&undo->key, name);
     *ret = map_find(undo->by_sender, buf_bytes(&undo->key));
     if (*ret != NULL)
         return OK;
+
     struct sender *sender = *ret = arena_alloc(&undo->arena, sizeof(*sender));
-    *sender = (struct sender){.next = undo->senders, .name = arena_copy(&undo->arena, name)};
+    *sender = (struct sender){undo->senders, arena_copy(&undo->arena, name), channel->name, .row_index = UINT64_MAX};
     undo->senders = sender;
     map_put(undo->by_sender, buf_bytes(&undo->key), sender);
     if (name.len == 0)
         return OK;
-    enum err err = store_visit_jobs(merge->options.store, NULL, merge->options.slot, jobs_blocking(name), note_block,
-                                    &sender->is_blocked);
-    return merge_fault(merge, err, why);
+
+    struct row_user_channel row;
+    enum err err = store_get_user_channel(merge->options.store, NULL, merge->options.slot, name, channel->name, &row);
+    if (err == OK)
+        sender->row_index = row.log_index;
+    return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
 }
 
-/* Adds a channel that the undone job has forgotten to the deciding catalog, with all its seqs deleted. *ret stays NULL if
- * the name was used and forgotten again later. What was imported into the channel after the older source is unknown, so
- * all earlier times count as imported, as for any forgotten name. */
-static enum err recall_channel(struct msg_merge *merge, const struct listed_channel *old,
-                               const struct undone_channel *undone, struct listed_channel **ret, struct why *why)
+/* Counts messages that stay deleted. cause: the log index of the delete or job in `kept`, or 0. */
+static void keep_deleted(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause)
 {
-    struct pseudonym space;
-    struct row_channel row = old->row;
-    enum err err = store_get_forgotten(merge->options.store, NULL, merge->options.slot,
-                                       pseudonym_of(old->name, merge->state.name_key, &space), &row.last_seq);
-    if (err != OK || row.last_seq != undone->forgotten_seq)
-        return merge_fault(merge, err, why);
-    row.last_timestamp_ms = MAX(row.last_timestamp_ms, undone->forgotten_ms);
-    row.import_position = (struct import_position){undone->forgotten_ms, 1};
-    *ret = catalog_add_channel(merge->decider, old->name, &row);
-    (*ret)->existing = (struct message_sum){0};
-    ranges_add(&(*ret)->deleted, 1, row.last_seq);
-    return OK;
+    buf_clear(&undo->key);
+    buf_put_le64(&undo->key, channel->number);
+    buf_put_le64(&undo->key, cause);
+    buf_put_u8(&undo->key, (uint8_t)kept.reason);
+    struct kept_messages *known = map_find(undo->by_reason, buf_bytes(&undo->key));
+    if (known != NULL) {
+        known->kept.count += kept.count;
+        return;
+    }
+
+    kept.job = arena_copy(&undo->arena, kept.job);
+    known = *channel->last_kept = arena_alloc(&undo->arena, sizeof(*known));
+    *known = (struct kept_messages){.kept = kept};
+    channel->last_kept = &known->next;
+    map_put(undo->by_reason, buf_bytes(&undo->key), known);
+}
+
+static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
+                          const struct snapshot_row *message)
+{
+    uint64_t seq = message->is.number;
+    struct range *seqs = &channel->returned_seqs;
+    *seqs = channel->returned++ == 0 ? (struct range){seq, seq}
+                                     : (struct range){MIN(seqs->start, seq), MAX(seqs->end, seq)};
+
+    struct row_user_channel *row = &sender->returned;
+    row->first_seq = row->first_seq == 0 ? seq : MIN(row->first_seq, seq);
+    row->log_index = MAX(row->log_index, message_id_log_index(message->is.message.message_id));
+
+    /* The times of a channel never fall. A successor without messages may have had earlier ones. */
+    target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->is.message.timestamp_ms);
+}
+
+/* Decides about a message that the undone record at removed_index has removed. */
+static enum err judge(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
+                      uint64_t removed_index, struct listed_channel **ret, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    uint64_t seq = message->is.number;
+    const struct claim *other = claims_find(&channel->later.others, seq);
+    if (other != NULL) {
+        const struct msg_kept kept = {.count = 1,
+                                      .reason = MSG_KEPT_BY_DELETE,
+                                      .delete_id = {merge->options.slot, other->log_index},
+                                      .is_erasure = other->erases};
+        keep_deleted(undo, channel, kept, other->log_index);
+        return OK;
+    }
+
+    struct sender *sender = NULL;
+    const struct row_delete_job *job = NULL;
+    bool is_certain = false;
+    enum err err = find_sender(merge, channel, message->is.message.body.from_uid, &sender, why);
+    if (err == OK)
+        err = undo_find_job(merge, channel, sender, &message->is.message, removed_index, &job, &is_certain, why);
+    if (err != OK)
+        return err;
+    if (job != NULL) {
+        const struct msg_kept kept = {.count = 1,
+                                      .reason = is_certain ? MSG_KEPT_BY_JOB : MSG_KEPT_IN_DOUBT,
+                                      .job = job->job,
+                                      .is_erasure = job->erases};
+        keep_deleted(undo, channel, kept, job->log_index);
+        return OK;
+    }
+
+    if (ranges_has(&channel->later.edited, seq)) {
+        keep_deleted(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, 0);
+        return OK;
+    }
+
+    err = find_target(merge, channel, message, ret, why);
+    if (err == OK && *ret == NULL)
+        keep_deleted(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, 0);
+    else if (err == OK)
+        note_returned(channel, sender, *ret, message);
+    return err;
 }
 
 enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message, struct listed_channel **ret,
                     struct why *why)
 {
-    uint64_t seq = message->is.number, number = message->listed->row.number;
-    struct undone_channel *undone = map_find_u64(merge->undo->by_number, number);
-    struct sender *sender = NULL;
+    assert(merge->source != merge->decider);
+    struct undo *undo = merge->undo;
+    uint64_t seq = message->is.number;
+    struct undone_channel *channel = map_find_u64(undo->by_number, message->listed->row.number);
     *ret = NULL;
-    if (undone == NULL || !ranges_has(&undone->returnable, seq))
+    if (channel == NULL || ranges_has(&channel->judged, seq))
         return OK;
-    enum err err = find_sender(merge, message, &sender, why);
-    if (err != OK || sender->is_blocked)
-        return err;
-    struct listed_channel *channel = catalog_find(merge->decider, message->is.channel);
-    if (channel == NULL && undone->forgotten_seq != 0)
-        err = recall_channel(merge, message->listed, undone, &channel, why);
-    if (channel == NULL || channel->row.number != number || !ranges_has(&channel->deleted, seq))
-        return err; /* the channel was forgotten, and its name was used again */
-    /* The message returns. Every other delete since its source is known. */
-    assert(merge->source->scope.index >= merge->state.floor.index);
-    assert(merge->source->scope.index >= merge->complete_after);
-    assert(ranges_has(&undone->deleted, seq));
-    assert_in_tests(!ranges_has(&undone->returned, seq));
-    sender->channel = channel->name;
-    sender->row.first_seq = sender->row.first_seq == 0 ? seq : MIN(sender->row.first_seq, seq);
-    sender->row.log_index = MAX(sender->row.log_index, message_id_log_index(message->is.message.message_id));
-    ranges_add(&undone->returned, seq, seq);
-    merge->result.returned++;
-    *ret = channel;
-    return OK;
+
+    bool has_short_log = merge->source->scope.index < MAX(merge->state.floor.index, merge->complete_after);
+    undo->has_short_log |= has_short_log;
+    if (has_short_log)
+        return OK;
+
+    if (!undo->has_read_later) {
+        undo->has_read_later = true;
+        enum err err = undo_read_later_records(merge, why);
+        if (err != OK)
+            return err;
+    }
+    const struct claim *remover = claims_find(&channel->later.removers, seq);
+    if (remover == NULL || !remover->is_undone)
+        return OK;
+
+    ranges_add(&channel->judged, seq, seq);
+    return judge(merge, channel, message, remover->log_index, ret, why);
+}
+
+enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, bool is_whole, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    for (struct undone_channel *channel = undo->channels; undo->has_read_later && channel != NULL;
+         channel = channel->next)
+        later_records_done(&channel->later);
+    undo->has_read_later = false;
+
+    /* A source that has extended the history may have brought records and jobs that are undone. */
+    bool has_more_history = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
+    enum err err = has_more_history ? undo_survey(merge, why) : OK;
+    undo->has_read_all |= is_whole && scope.since == 0 && scope.index < undo->first_index;
+    return err;
+}
+
+bool undo_needs_source(const struct undo *undo)
+{
+    return undo->records.count > 0 && !undo->has_read_all;
 }
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
-/* A job may have removed the sender's row from the index of users, or a later message may have written a new one. */
+/* The undone job may have removed the sender's row from the index of users, or a later message may have written a new
+ * one. */
 static enum err put_sender(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    struct row_user_channel old, row = sender->row;
+    struct row_user_channel old, row = sender->returned;
     enum err err = store_get_user_channel(merge->options.store, NULL, slot, sender->name, sender->channel, &old);
     if (err != OK && err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
+
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));
         row = (struct row_user_channel){MAX(old.log_index, row.log_index), MIN(old.first_seq, row.first_seq)};
     }
     merge_add_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &row));
     store_put_user_channel(merge->batch, slot, sender->name, sender->channel, &row);
-    return merge_write_if_full(merge, why);
+    return merge_write(merge, why); /* a forgotten channel and its successor can both need this row */
 }
 
-/* A job that is done gets a certificate, and a request with the same salt deletes nothing more. Both are wrong once
- * messages that it may select are back. Its names are gone, so it cannot run again. Its block stays. */
-static void cancel_job(struct msg_merge *merge, const struct row_delete_job *done)
+static void report_channel(struct msg_merge *merge, struct undone_channel *channel)
 {
-    uint32_t slot = merge->options.slot;
-    struct row_delete_job cancelled = *done;
-    cancelled.state = DELETE_JOB_CANCELLED;
-    merge_sub_hash(merge, row_delete_job_hash(slot, done));
-    merge_add_hash(merge, row_delete_job_hash(slot, &cancelled));
-    store_put_delete_job(merge->batch, slot, done, &cancelled);
+    const struct msg_merge_options *options = &merge->options;
+    uint64_t judged = ranges_size(&channel->judged);
+    if (judged < channel->deleted) {
+        const struct msg_kept unseen = {.count = channel->deleted - judged,
+                                        .reason = merge->undo->has_short_log ? MSG_KEPT_SHORT_LOG : MSG_KEPT_NO_SOURCE};
+        keep_deleted(merge->undo, channel, unseen, 0);
+    }
+
+    merge->result.undone += channel->deleted;
+    merge->result.returned += channel->returned;
+    if (channel->returned > 0)
+        options->on_returned(channel->name, channel->returned_seqs, options->arg);
+    for (struct kept_messages *at = channel->kept; at != NULL; at = at->next) {
+        at->kept.channel = channel->name;
+        options->on_kept(&at->kept, options->arg);
+    }
 }
 
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
-    enum err err = OK;
-    for (const struct sender *sender = merge->undo->senders; err == OK && sender != NULL; sender = sender->next)
-        if (sender->name.len > 0 && sender->row.first_seq != 0)
+    struct undo *undo = merge->undo;
+    /* A source that could not extend the history may still have supplied a part of it. */
+    enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
+    if (err == OK)
+        err = undo_remove(merge, why);
+
+    for (const struct sender *sender = undo->senders; err == OK && sender != NULL; sender = sender->next)
+        if (sender->name.len > 0 && sender->returned.first_seq != 0)
             err = put_sender(merge, sender, why);
-    if (err != OK || merge->result.returned == 0)
-        return err;
-    /* A job that is still running begins its search again in the new cluster. */
-    struct store_iter *iter = store_iter_delete_jobs(merge->options.store, NULL, merge->options.slot);
-    while (store_iter_next(iter)) {
-        const struct row_delete_job *job = store_iter_delete_job(iter);
-        if (job->ended_index <= merge->undo->first_index)
-            continue;
-        merge->options.on_later_job(job, merge->options.arg);
-        if (job->state == DELETE_JOB_DONE)
-            cancel_job(merge, job);
-    }
-    return merge_fault(merge, store_iter_done(iter), why);
+
+    for (struct undone_channel *channel = undo->channels; err == OK && channel != NULL; channel = channel->next)
+        report_channel(merge, channel);
+    return err;
 }

@@ -283,6 +283,7 @@ static enum err read_job(const struct group *group, struct task *task, bool want
     if (err == OK) {
         task->query.selection = task->stored.selection;
         task->stored.origin.request_id = task->stored.job; /* the delete log names the job as the request */
+        task->stored.origin.erases = task->stored.erases;
     }
     return err;
 }

@@ -227,6 +227,18 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
 }
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
+/* Whether the same request has deleted nothing before, and still has its record. */
+static bool is_repetition(const struct model_slot *slot, uint32_t channel, const struct ranges *ranges,
+                          const struct delete_origin *origin)
+{
+    for (const struct model_record *one = slot->records; one != slot->records + slot->records_count; one++)
+        if (one->channel == channel && one->deleted_count == 0 && one->ranges_count == ranges->count &&
+            memcmp(one->ranges, ranges->items, ranges->count * sizeof(*one->ranges)) == 0 &&
+            bytes_is_equal(one->operator_name, origin->operator_name) && bytes_is_equal(one->reason, origin->reason))
+            return true;
+    return false;
+}
+
 static void apply_delete(struct model *model, uint64_t index, const struct command *command,
                          const struct msg_result *result)
 {
@@ -272,23 +284,30 @@ static void apply_delete(struct model *model, uint64_t index, const struct comma
         ck_assert_uint_eq(got->ranges[i].start, normal.items[i].start);
         ck_assert_uint_eq(got->ranges[i].end, normal.items[i].end);
     }
-    ck_assert_int_eq(got->logged, deleted != 0 || (normal.count != 0 && (command->flags & COMMAND_ERASE) != 0));
+
+    struct model_slot *slot = &model->slots[channel->slot];
+    bool is_new_request = delete_is_requested(&delete_->origin) && normal.count != 0 &&
+                          !is_repetition(slot, channel_index, &normal, &delete_->origin);
+    bool erases = normal.count != 0 && (command->flags & COMMAND_ERASE) != 0;
+    ck_assert_int_eq(got->logged, deleted != 0 || erases || is_new_request);
     if (got->logged) {
         channel->delete_version++;
-        struct model_slot *slot = &model->slots[channel->slot];
         if (slot->records_count == slot->records_capacity) {
             slot->records_capacity = slot->records_capacity * 2 + 64;
             slot->records = alloc_resize(slot->records, slot->records_capacity, sizeof(*slot->records));
         }
         struct range *ranges = arena_alloc(&model->arena, normal.count * sizeof(*ranges));
         memcpy(ranges, normal.items, normal.count * sizeof(*ranges));
-        slot->records[slot->records_count++] = (struct model_record){.channel = channel_index,
-                                                                     .log_index = index,
-                                                                     .deleted_at_ms = command->time_ms,
-                                                                     .deleted_count = deleted,
-                                                                     .already_deleted = already,
-                                                                     .ranges = ranges,
-                                                                     .ranges_count = (uint32_t)normal.count};
+        slot->records[slot->records_count++] =
+            (struct model_record){.channel = channel_index,
+                                  .log_index = index,
+                                  .deleted_at_ms = command->time_ms,
+                                  .deleted_count = deleted,
+                                  .already_deleted = already,
+                                  .ranges = ranges,
+                                  .ranges_count = (uint32_t)normal.count,
+                                  .operator_name = arena_copy(&model->arena, delete_->origin.operator_name),
+                                  .reason = arena_copy(&model->arena, delete_->origin.reason)};
     }
     ranges_done(&normal);
 }

@@ -83,8 +83,12 @@ START_TEST(repeating_a_delete_is_harmless)
     rig_open_memory(&rig);
     rig_fill(&rig, "room", 10);
     rig_delete(&rig, "room", 2, 6);
+
+    /* Each request that finds its messages gone has one record, however often it comes, and whatever comes in between. */
     struct msg_delete_result again = rig_delete(&rig, "room", 2, 6);
-    ck_assert(!again.logged);
+    ck_assert(again.logged && rig_delete(&rig, "room", 3, 3).logged);
+    for (int i = 0; i < 3; i++)
+        ck_assert(!rig_delete(&rig, "room", 2, 6).logged && !rig_delete(&rig, "room", 3, 3).logged);
     ck_assert_uint_eq(again.deleted_count, 0);
     ck_assert_uint_eq(again.already_deleted, 5);
     struct msg_channel channel;
@@ -93,7 +97,7 @@ START_TEST(repeating_a_delete_is_harmless)
     ck_assert_uint_eq(channel.deleted_count, 5);
     ck_assert_uint_eq(channel.message_count, 5);
     ck_assert_uint_eq(channel.bytes, 5 * strlen("payload"));
-    ck_assert_uint_eq(channel.delete_version, 1);
+    ck_assert_uint_eq(channel.delete_version, 3);
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -161,7 +165,7 @@ static uint32_t delete_in_parts(struct rig *rig, struct range *ranges, uint32_t 
     for (*ret_deleted = 0; count > 0; parts++) {
         struct msg_delete_result result = rig_delete_ranges(rig, "room", ranges, count, 0);
         ck_assert_int_eq(result.err, OK);
-        ck_assert_int_eq(result.logged, result.deleted_count > 0);
+        ck_assert(result.logged || result.deleted_count == 0);
         ck_assert_uint_ge(result.end_seq, ranges->start);
         *ret_deleted += result.deleted_count;
         (void)rig_check(rig, rig_slot(channel_of("room")));
@@ -310,18 +314,27 @@ START_TEST(previews_resolve_every_form)
     ck_assert_uint_eq(result.deleted_count, 6);
     ck_assert_uint_eq(result.first_seq, 0);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 3});
-    assert_ranges(result.ranges, result.ranges_count, "3-5"); /* 6, 9 and 10 remain */
+    assert_ranges(result.ranges, result.ranges_count, "1-5"); /* 6, 9 and 10 remain */
     ck_assert_uint_eq(result.first_seq, 6);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 2});
-    assert_ranges(result.ranges, result.ranges_count, "3-8");
+    assert_ranges(result.ranges, result.ranges_count, "1-8");
     ck_assert_uint_eq(result.first_seq, 9);
-    ck_assert_uint_eq(result.already_deleted, 2);
-    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6}).logged);
+    ck_assert_uint_eq(result.already_deleted, 4);
+
+    /* These delete nothing. They ask for what is gone in front, but not for one of the last `keep` seqs. */
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6});
+    assert_ranges(result.ranges, result.ranges_count, "1-2");
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 9});
+    assert_ranges(result.ranges, result.ranges_count, "1-1");
+    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 10}).logged);
+
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
-    assert_ranges(result.ranges, result.ranges_count, "3-10");
+    assert_ranges(result.ranges, result.ranges_count, "1-10");
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 5000});
-    assert_ranges(result.ranges, result.ranges_count, "3-4");
-    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000}).logged);
+    assert_ranges(result.ranges, result.ranges_count, "1-4");
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000});
+    ck_assert(result.end_seq == 2 && result.deleted_count == 0);
+
     struct range ranges[] = {{1, 3}, {4, 6}, {9, 12}};
     request =
         (struct msg_delete_request){.form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 3, .clamp = true};

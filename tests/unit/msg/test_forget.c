@@ -119,6 +119,49 @@ START_TEST(no_delta_reaches_back_before_a_forget)
 }
 END_TEST
 
+static uint64_t unsealed_seq(struct rig *rig)
+{
+    struct msg_delete_result preview;
+    const struct msg_delete_request request = {.channel = channel_of(name), .form = MSG_DELETE_ALL};
+    rig_flush(rig);
+    ck_assert_ok(msg_preview_delete(rig->msg, &request, &rig->arena, &preview, NULL, why));
+    return preview.unsealed_seq;
+}
+
+START_TEST(a_later_delete_seals_the_name_once)
+{
+    struct rig rig = {0};
+    uint32_t slot = rig_slot(channel_of(name));
+    fill_and_delete(&rig, 2);
+    ck_assert(apply(&rig, plan(&rig).commands));
+    ck_assert_uint_eq(unsealed_seq(&rig), 2);
+
+    /* Both deletes are in one batch. A replica that misses the first needs a full copy. */
+    ck_assert_int_eq(rig_delete(&rig, name, 1, 1).err, ERR_END_BEYOND_LAST);
+    uint64_t sealed_index = rig.index[slot];
+    ck_assert_int_eq(rig_delete(&rig, name, 2, 2).err, ERR_END_BEYOND_LAST);
+    ck_assert(unsealed_seq(&rig) == 0 && !has_name(&rig));
+    (void)rig_check(&rig, slot);
+
+    struct msg_source *source;
+    ck_assert_ok(msg_source_open(rig.msg, slot, &source, why));
+    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, sealed_index - 1, NULL), ERR_CONFLICT);
+    ck_assert_ok(msg_source_start(source, MSG_INSTALL_DELTA, sealed_index, why));
+    msg_source_close(source);
+
+    /* The next channel with this name is another one. An erasure seals it at once. */
+    for (uint32_t user = 3; user <= 4; user++) {
+        ck_assert_uint_eq(send_as(&rig, user).seq, user);
+        ck_assert_uint_eq(rig_delete(&rig, name, user, user).deleted_count, 1);
+        struct command_forget forget = *plan(&rig).commands;
+        forget.origin.erases = user == 4;
+        ck_assert(apply(&rig, &forget));
+        ck_assert_uint_eq(unsealed_seq(&rig), forget.origin.erases ? 0 : user);
+    }
+    rig_close(&rig);
+}
+END_TEST
+
 /* Each plan reads the rows of all users, so their number must not grow with that of the channels. */
 START_TEST(one_plan_has_many_channels)
 {
@@ -143,10 +186,10 @@ static uint64_t last_seq_under(struct rig *rig, uint64_t name_key)
 {
     struct pseudonym space;
     struct channel pseudonym = pseudonym_of(channel_of(name), name_key, &space);
-    uint64_t ret;
+    struct forgotten ret;
     ck_assert_int_eq(channel_check(pseudonym, NULL), ERR_BAD_CHANNEL);
     ck_assert_int_eq(store_get_forgotten(rig->store, NULL, rig_slot(channel_of(name)), pseudonym, &ret), OK);
-    return ret;
+    return ret.last_seq;
 }
 
 START_TEST(a_name_has_one_row_under_the_first_key_of_its_slot)
@@ -252,8 +295,8 @@ END_TEST
 Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
-                      no_delta_reaches_back_before_a_forget, one_plan_has_many_channels,
-                      a_name_has_one_row_under_the_first_key_of_its_slot,
+                      no_delta_reaches_back_before_a_forget, a_later_delete_seals_the_name_once,
+                      one_plan_has_many_channels, a_name_has_one_row_under_the_first_key_of_its_slot,
                       forgotten_names_change_nothing_for_other_names,
                       a_late_command_does_not_leave_the_name_in_the_files);
 }

@@ -426,6 +426,13 @@ START_TEST(other_messages_under_the_same_seqs_are_refused)
 }
 END_TEST
 
+static void assert_kept(enum msg_kept_reason reason, uint64_t count)
+{
+    ck_assert_uint_eq(result.report.kept_count, 1);
+    ck_assert(channel_is_equal(result.report.kept[0].channel, room));
+    ck_assert(result.report.kept[0].reason == reason && result.report.kept[0].count == count);
+}
+
 /* The edit after the first full backup is recorded only in the second. */
 START_TEST(an_undo_needs_the_delete_log_since_its_source)
 {
@@ -433,26 +440,86 @@ START_TEST(an_undo_needs_the_delete_log_since_its_source)
     send_some(2);
     sources[0] = past_backup(past, NULL);
     (void)past_apply(past, 0, (struct command){COMMAND_EDIT, .edit = {room, 1, 1, .payload = bytes_of_string("new")}});
-    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {room, &(struct range){1, 2}, 1}});
-    struct msg_undo mistake = {.slot = 0, .index = past->logs[0].last.index};
-    undo = &mistake;
-    sources[2] = past_backup(past, NULL);
+    uint64_t edit_index = past->logs[0].last.index;
     send_some(1);
+    sources[2] = past_backup(past, NULL);
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {room, &(struct range){1, 2}, 1}});
+    struct msg_delete_id mistake = {0, past->logs[0].last.index};
+    undo = &(struct msg_undo){&mistake, .deletes_count = 1};
     sources[1] = past_backup(past, &sources[2]);
-    assert_error(restore(2), ERR_CONFLICT, "does not reach back");
-    ck_assert(restore(3) == OK && result.report.undone == 2 && result.report.returned == 1);
+
+    assert_error(restore(2), ERR_NOT_FOUND, "brings no message back");
+    assert_kept(MSG_KEPT_SHORT_LOG, 2);
+    ck_assert(restore(3) == OK && result.report.undone == 2 && result.report.returned == 2);
+
     source_done(&sources[1]);
     sources[1] = past_backup(past, NULL);
-    mistake.index--;
-    assert_error(restore(3), ERR_CONFLICT, "is an edit or an expiry");
-    mistake.index--;
-    assert_error(restore(3), ERR_NOT_FOUND, "does not know the delete");
-    mistake.index += 2;
-    (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = mistake.index - 1});
+    ck_assert(restore(2) == OK && result.report.returned == 1);
+    assert_kept(MSG_KEPT_EDITED, 1);
+
+    (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = edit_index});
     source_done(&sources[1]);
     sources[1] = past_backup(past, NULL);
-    assert_error(restore(2), ERR_CONFLICT, "does not reach back");
+    assert_error(restore(2), ERR_NOT_FOUND, "brings no message back");
+    assert_kept(MSG_KEPT_SHORT_LOG, 2);
     end();
+}
+END_TEST
+
+START_TEST(an_undo_refuses_wrong_ids)
+{
+    struct command_delete_job job = {DELETE_JOB_BEGIN, bytes_of_string("job"),
+                                     .selection.from_uid = bytes_of_string("ann")};
+    struct msg_delete_id id = {0};
+    begin();
+    send_some(2);
+    sources[0] = past_backup(past, NULL);
+    (void)past_apply(past, 0, (struct command){COMMAND_EDIT, .edit = {room, 1, 1, .payload = bytes_of_string("new")}});
+    uint64_t edit_index = past->logs[0].last.index;
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+    (void)past_apply(
+        past, 0,
+        (struct command){COMMAND_DELETE, .delete_ = {room, &(struct range){2, 2}, 1, .origin.request_id = job.job}});
+    sources[1] = past_backup(past, &sources[0]);
+
+    struct msg_undo wanted = {&id, .deletes_count = 1};
+    undo = &wanted;
+    id.log_index = edit_index;
+    assert_error(restore(2), ERR_CONFLICT, "is an edit");
+    id.log_index = edit_index - 1;
+    assert_error(restore(2), ERR_NOT_FOUND, "no source knows the delete");
+    id = (struct msg_delete_id){SLOTS, edit_index};
+    assert_error(restore(2), ERR_NOT_FOUND, "has only 3 slots");
+    id = (struct msg_delete_id){0, past->logs[0].last.index};
+    assert_error(restore(2), ERR_CONFLICT, "add --undo job");
+
+    const struct bytes jobs[] = {job.job, job.job, bytes_of_string("other")};
+    wanted.jobs = jobs;
+    wanted.jobs_count = 3;
+    assert_error(restore(2), ERR_NOT_FOUND, "does not know the job other");
+    wanted.jobs_count = 2;
+    ck_assert(restore(2) == OK && result.report.returned == 1);
+    end();
+}
+END_TEST
+
+/* The limit that has removed the message is still in force. */
+START_TEST(an_undo_warns_of_what_expires_again)
+{
+    for (uint64_t max_messages = 1; max_messages <= 1000; max_messages *= 1000) {
+        begin();
+        send_some(20);
+        sources[0] = past_backup(past, NULL);
+        (void)past_apply(
+            past, 0, (struct command){COMMAND_SET_RETENTION, .set_retention = {room, .max_messages = max_messages}});
+        delete_one(1, DELETE_OPERATOR_RETENTION);
+        undo = &(struct msg_undo){&(struct msg_delete_id){0, past->logs[0].last.index}, .deletes_count = 1};
+        sources[1] = past_backup(past, &sources[0]);
+        ck_assert(restore(2) == OK && result.report.returned_to_count == 1);
+        ck_assert(result.report.returned_to[0].expires == (max_messages == 1));
+        end();
+    }
 }
 END_TEST
 
@@ -544,13 +611,15 @@ END_TEST
  * the name would outlast a second erasure of the user. */
 START_TEST(an_undone_job_leaves_no_name)
 {
-    const struct msg_undo mistake = {.job = bytes_of_string("delete-1")};
-    struct command_delete_job job = {DELETE_JOB_BEGIN, mistake.job, .selection.from_uid = bytes_of_string("ann"),
-                                     .blocks = true, .erases = true};
+    const struct command_delete_job job = {DELETE_JOB_BEGIN, bytes_of_string("delete-1"),
+                                           .selection.from_uid = bytes_of_string("bob"), .blocks = true};
     begin();
+    send_some(1);
     sources[0] = past_backup(past, NULL);
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+    delete_one(1, "op");
+    const struct msg_undo mistake = {&(struct msg_delete_id){0, past->logs[0].last.index}, 1, &job.job, 1};
     sources[1] = past_backup(past, NULL);
     undo = &mistake;
     ck_assert_int_eq(restore(2), OK);
@@ -577,6 +646,85 @@ START_TEST(a_differential_backup_does_not_grow_with_older_messages)
         source_done(&full);
         source_done(&differential);
     }
+    end();
+}
+END_TEST
+
+/* Erases and blocks a user who has written in a channel of his own, and forgets that channel. */
+static void erase_user(unsigned number)
+{
+    const struct channel own = past_channel(past, "own", 0);
+    const struct message_body body = {.from_uid = past_text(past, "user %u", number)};
+    const struct command_part part = {own, .messages = &body, .messages_count = 1};
+    struct command_delete_job job = {DELETE_JOB_BEGIN, past_text(past, "job %u", number), .blocks = true,
+                                     .erases = true, .selection = {body.from_uid, .forget_channels = true}};
+    uint64_t seq = past_apply(past, 0, (struct command){COMMAND_APPEND, .append = {&part, 1}}).appends[0].seq;
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+
+    struct msg_forgets plan;
+    const struct msg_forgets_query query = {0, job.selection, .below_index = UINT64_MAX};
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {own, &(struct range){seq, seq}, 1}});
+    ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
+    ck_assert(past_apply(past, 0, (struct command){COMMAND_FORGET, .forget = plan.commands[0]}).deleted.logged);
+
+    job = (struct command_delete_job){DELETE_JOB_END, .job = job.job};
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+        uint64_t index = past->logs[slot].last.index;
+        (void)past_apply(past, slot, (struct command){COMMAND_PROOF, .proof = {.applied = index, .purged = index}});
+    }
+    job.step = DELETE_JOB_SPREAD;
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+}
+
+static uint32_t count_jobs(uint32_t slot)
+{
+    uint32_t count = 0;
+    struct store_iter *iter = store_iter_delete_jobs(result.store, NULL, slot);
+    while (store_iter_next(iter))
+        count++;
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    return count;
+}
+
+START_TEST(a_differential_backup_does_not_grow_with_older_erasures)
+{
+    enum { ERASURES = 100 };
+    size_t first_len = 0;
+    begin();
+    for (unsigned number = 1; number <= ERASURES; number++) {
+        erase_user(number);
+        if (number != 1 && number != ERASURES)
+            continue;
+        source_done(&sources[0]);
+        source_done(&sources[1]);
+        sources[1] = past_backup(past, NULL);
+        sources[0] = past_backup(past, &sources[1]);
+        first_len = number == 1 ? sources[0].bytes.len : first_len;
+        ck_assert_uint_le(sources[0].bytes.len, first_len + 64); /* numbers have become longer */
+    }
+
+    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && count_jobs(1) == ERASURES);
+    ck_assert(restore(1) == OK && ranges_has(&result.report.short_history, 1) && count_jobs(1) == 0);
+    end();
+}
+END_TEST
+
+/* The full backup has the job with its block. The differential one lacks it, because it has expired. */
+START_TEST(a_lifted_block_does_not_return)
+{
+    begin();
+    erase_user(1);
+    sources[1] = past_backup(past, NULL);
+    const struct command_delete_job unblock = {DELETE_JOB_UNBLOCK, .selection.from_uid = bytes_of_string("user 1")};
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = unblock});
+        (void)past_apply(past, slot,
+                         (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = past->logs[slot].last.index});
+    }
+    sources[0] = past_backup(past, &sources[1]);
+    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && count_jobs(1) == 0);
     end();
 }
 END_TEST
@@ -617,6 +765,8 @@ Suite *suite_cases(void)
         a_replica_in_the_middle_of_an_install_is_a_loss, a_differential_backup_must_have_all_deleted_ranges,
         a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
         other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
+        an_undo_refuses_wrong_ids, an_undo_warns_of_what_expires_again,
+        a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
         an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
         a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name,
         a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);

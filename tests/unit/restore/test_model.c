@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Draws histories with every command, takes full and differential backups and directories at random moments, and restores
- * from random choices of them. Some restores get a damaged file, and some take back a delete or a job. The last result
+ * from random choices of them. Some restores get a damaged file. The last result
  * then continues as the next cluster, and is restored again.
  *
  * The model is the state machine itself. The result must be its state where the newest source ends, without the messages
- * that no source covers. For an undo, the model reads the commands of the log, and not the delete log as a restore does. */
+ * that no source covers. test_undo.c has the model of an undo. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,8 +26,7 @@ struct send {
 struct removal {
     struct channel channel;
     struct range seqs;
-    uint64_t index, first_index; /* first_index: of the first part of its request */
-    struct bytes request;        /* empty: an expiry, an edit, or the end of a channel that no job has forgotten */
+    uint64_t index;
 };
 
 struct run {
@@ -48,7 +47,7 @@ struct run {
 
 /* How often the restores have met the cases that the test is about. */
 static struct {
-    uint32_t complete, lossy, outdated, returned, kept_deleted, recalled, refused, later_jobs;
+    uint32_t complete, lossy, outdated, short_history;
 } met;
 
 static bool one_in(struct run *run, uint64_t n)
@@ -119,12 +118,10 @@ static void draw_hole(struct run *run, uint32_t c)
 }
 
 /* Notes the last entry of the channel's slot, and returns its index. */
-static uint64_t note_removal(struct run *run, struct channel channel, struct range seqs, struct bytes request,
-                             uint64_t first_index)
+static uint64_t note_removal(struct run *run, struct channel channel, struct range seqs)
 {
     uint64_t index = run->past->logs[slot_of(channel)].last.index;
-    run->removals[run->removals_count++] = (struct removal){
-        channel, seqs, index, first_index != 0 ? first_index : index, arena_copy(&run->past->arena, request)};
+    run->removals[run->removals_count++] = (struct removal){channel, seqs, index};
     return index;
 }
 
@@ -140,7 +137,7 @@ static uint64_t delete_part(struct run *run, struct channel channel, struct rang
                    (struct command){COMMAND_DELETE, COMMAND_CLAMP | (one_in(run, 4) ? COMMAND_ERASE : 0),
                                     .delete_ = {channel, &seqs, 1, .origin = origin}});
     seqs.end = result.deleted.end_seq;
-    return result.deleted.logged ? note_removal(run, channel, seqs, request, previous_index) : 0;
+    return result.deleted.logged ? note_removal(run, channel, seqs) : 0;
 }
 
 static void delete_range(struct run *run, struct channel channel, struct range seqs, struct bytes request)
@@ -175,7 +172,7 @@ static void draw_edit(struct run *run, uint32_t c)
     const struct command_edit edit = {run->channels[c], message->seq, message_version(&message->body),
                                       .payload = past_text(run->past, "edited text %u", run->serial++)};
     if (past_apply(run->past, slot_of(edit.channel), (struct command){COMMAND_EDIT, .edit = edit}).edited.err == OK)
-        (void)note_removal(run, edit.channel, (struct range){edit.seq, edit.seq}, BYTES_NONE, 0);
+        (void)note_removal(run, edit.channel, (struct range){edit.seq, edit.seq});
 }
 
 /* Forgets a channel if it is empty. job: empty if no job does that. */
@@ -189,7 +186,7 @@ static void forget(struct run *run, struct channel channel, struct bytes job)
         struct command command = {COMMAND_FORGET, .forget = plan.commands[i]};
         command.forget.origin.request_id = job;
         if (past_apply(run->past, query.slot, command).deleted.logged)
-            (void)note_removal(run, channel, all, job, 0);
+            (void)note_removal(run, channel, all);
     }
 }
 
@@ -399,9 +396,6 @@ struct expected {
     uint32_t sources_count;
     struct source damaged; /* a copy of one of the sources with a flipped bit, or zero */
     struct expected_slot slots[SLOTS];
-    const struct removal *undone; /* a part of the delete or job that is taken back; NULL: none */
-    struct msg_undo undo;
-    uint64_t returned;
     struct state decider, result;
     struct memrestore restore;
 };
@@ -425,8 +419,10 @@ static void draw_damage(struct run *run, struct expected *want)
     uint32_t slot = (uint32_t)rng_below(&run->rng, SLOTS);
     const struct source **source = &want->sources[rng_below(&run->rng, want->sources_count)];
     const struct holding *holding = &(*source)->slots[slot];
-    if ((*source)->kind == DIRECTORY || is_newer(holding->last, holding->first))
+    bool is_repeated = holding->start != (slot == 0 ? 0 : holding[-1].end);
+    if ((*source)->kind == DIRECTORY || is_repeated)
         return;
+
     want->damaged = **source;
     want->damaged.bytes = (struct buf)BUF_INIT;
     buf_append_bytes(&want->damaged.bytes, buf_bytes(&(*source)->bytes));
@@ -439,24 +435,27 @@ static void draw_damage(struct run *run, struct expected *want)
     *source = &want->damaged;
 }
 
-/* Of the directories, only the one with the newest log counts. */
-static void add_directory(const struct run *run, const struct expected *want, uint32_t slot, struct expected_slot *ret)
+/* Of the directories, only the one with the newest log counts. Returns false if it is unclear how much of that log does. */
+static bool add_directory(const struct run *run, const struct expected *want, uint32_t slot, struct expected_slot *ret)
 {
     struct holding newest = {0};
-    uint64_t term = ret->damaged.term;
+    uint64_t term = 0;
     for (uint32_t i = 0; i < want->sources_count; i++) {
         const struct holding *holding = &want->sources[i]->slots[slot];
         bool knows_more = !is_newer(newest.last, holding->last) && holding->committed > newest.committed;
         if (want->sources[i]->kind != DIRECTORY)
-            term = MAX(term, holding->first.term);
+            term = MAX(term, holding->is_whole ? holding->first.term : 0);
         else if (holding->is_whole && (is_newer(holding->last, newest.last) || knows_more))
             newest = *holding;
     }
     bool is_cut = term > newest.last.term;
     if (!newest.is_whole)
-        return;
+        return true;
+
     struct raft_pos end = is_cut ? past_pos(run->past, slot, newest.committed) : newest.last;
     ret->offers[ret->offers_count++] = (struct offer){0, end, end, true, !is_cut && newest.stale.len > 0};
+    return is_cut ||
+           ret->damaged.term <= newest.last.term; /* the damage may or may not have hit the term of that file */
 }
 
 static void expect_slot(const struct run *run, struct expected *want, uint32_t slot)
@@ -468,14 +467,14 @@ static void expect_slot(const struct run *run, struct expected *want, uint32_t s
             ret->offers[ret->offers_count++] =
                 (struct offer){holding->since, holding->last, holding->first, false, false};
     }
-    add_directory(run, want, slot, ret);
+    bool is_clear = add_directory(run, want, slot, ret);
     for (const struct offer *offer = ret->offers; offer < ret->offers + ret->offers_count; offer++)
         if (ret->decider == NULL || is_newer(offer->first, ret->decider->first))
             ret->decider = offer;
     if (ret->decider == NULL)
         return;
     ret->decided = ret->decider->pos.index - ret->decider->has_stale;
-    ret->is_exact = !ret->decider->has_stale;
+    ret->is_exact = is_clear && !ret->decider->has_stale;
     uint64_t covered = 0;
     for (uint32_t round = 0; round < ret->offers_count; round++)
         for (const struct offer *offer = ret->offers; offer < ret->offers + ret->offers_count; offer++) {
@@ -530,149 +529,6 @@ static void check_message(const struct msg_page *got, const struct msg_message *
     ck_assert(one->body.edits == model->body.edits && bytes_is_equal(one->body.payload, model->body.payload));
 }
 
-/* ---- undo -------------------------------------------------------------------------------------------- */
-
-static bool is_undone(const struct expected *want, const struct removal *removal)
-{
-    if (want->undone == NULL)
-        return false;
-    if (want->undo.job.len > 0)
-        return bytes_is_equal(removal->request, want->undo.job);
-    return slot_of(removal->channel) == want->undo.slot && removal->first_index == want->undone->first_index;
-}
-
-static void draw_undo(struct run *run, struct expected *want)
-{
-    for (int tries = 0; tries < 8 && want->undone == NULL && run->removals_count > 0; tries++) {
-        const struct removal *removal = &run->removals[rng_below(&run->rng, run->removals_count)];
-        uint32_t slot = slot_of(removal->channel);
-        if (removal->request.len == 0 || removal->index > want->slots[slot].decided)
-            continue;
-        bool is_job = !bytes_is_equal(removal->request, bytes_of_string("request"));
-        want->undone = removal;
-        want->undo = (struct msg_undo){is_job ? removal->request : BYTES_NONE, slot, removal->index};
-    }
-    /* The first attempts of a repeated slot are sources too, and one of them may be from before the delete. */
-    for (struct expected_slot *slot = want->slots; want->undone != NULL && slot < want->slots + SLOTS; slot++)
-        for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
-            slot->is_exact &= offer == slot->decider || !is_newer(offer->pos, offer->first);
-}
-
-/* Whether a job other than the undone one blocks the user. */
-static bool is_blocked(struct run *run, const struct expected *want, uint32_t slot, struct bytes user)
-{
-    struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
-    for (const struct msg_delete_job *job = jobs.items; job < jobs.items + jobs.count; job++)
-        if (job->blocks && bytes_is_equal(job->selection.from_uid, user) && !bytes_is_equal(job->job, want->undo.job))
-            return true;
-    return false;
-}
-
-/* Whether a message that was the same from log index `version` until the undone delete removed it at `index` is in a
- * source, and no other command has asked for its removal since. */
-static bool may_return(const struct run *run, const struct expected *want, const struct removal *undone, uint64_t seq,
-                       uint64_t version)
-{
-    const struct expected_slot *slot = &want->slots[slot_of(undone->channel)];
-    bool is_in_source = false;
-    for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
-        is_in_source |= offer->since < version && version <= offer->pos.index && offer->pos.index < undone->index;
-    for (const struct removal *other = undone; other < run->removals + run->removals_count; other++)
-        if (channel_is_equal(other->channel, undone->channel) && other->index <= slot->decided &&
-            !is_undone(want, other) && other->seqs.start <= seq && seq <= other->seqs.end)
-            return false;
-    return is_in_source;
-}
-
-/* Checks that the messages of the undone delete are back if they may be, and returns their number. */
-static uint32_t check_returned(struct run *run, struct expected *want, struct channel channel,
-                               const struct msg_page *got)
-{
-    uint32_t slot = slot_of(channel), count = 0;
-    for (const struct removal *undone = run->removals; undone < run->removals + run->removals_count; undone++) {
-        if (!channel_is_equal(undone->channel, channel) || !is_undone(want, undone) ||
-            undone->index > want->slots[slot].decided)
-            continue;
-        uint64_t indexes[SLOTS] = {0};
-        indexes[slot] = undone->index - 1;
-        struct state before = past_state_at(run->past, indexes);
-        struct msg_page page = state_page(&before, channel, &run->arena);
-        struct msg_channel old = figures_of(run, &before, channel), now = figures_of(run, &want->decider, channel);
-        bool is_forgotten = !state_has_text(&want->decider, slot, channel.id);
-        bool has_other_channel = !is_forgotten && old.created_ms != now.created_ms;
-        for (const struct msg_message *one = page.messages; one < page.messages + page.messages_count; one++) {
-            if (one->seq < undone->seqs.start || one->seq > undone->seqs.end)
-                continue;
-            bool returns = may_return(run, want, undone, one->seq, version_index(&before, channel, one->seq)) &&
-                           !is_blocked(run, want, slot, one->body.from_uid) && !has_other_channel;
-            if (returns)
-                check_message(got, one);
-            count += returns;
-            met.recalled += returns && is_forgotten;
-            met.kept_deleted += !returns;
-        }
-        state_close(&before);
-    }
-    want->returned += count;
-    return count;
-}
-
-static bool is_listed(const struct expected *want, struct bytes job)
-{
-    const struct restore_report *report = &want->restore.report;
-    for (uint32_t i = 0; i < report->later_jobs_count; i++)
-        if (bytes_is_equal(report->later_jobs[i].id, job))
-            return true;
-    return false;
-}
-
-/* The undone delete has left no record and no job. Each job that ended after it in a slot with returned messages is
- * listed, and is not done there. */
-static void check_undone_slot(struct run *run, const struct expected *want, uint32_t slot, bool has_returned)
-{
-    uint64_t first_index = UINT64_MAX;
-    struct store_value value;
-    struct row_delete_record record;
-    store_value_init(&value);
-    for (const struct removal *one = run->removals; one < run->removals + run->removals_count; one++) {
-        if (slot_of(one->channel) != slot || !is_undone(want, one))
-            continue;
-        first_index = MIN(first_index, one->index);
-        ck_assert_int_eq(store_get_delete_record(want->result.store, NULL, slot, one->index, &value, &record),
-                         ERR_NOT_FOUND);
-    }
-    store_value_done(&value);
-    ck_assert(want->undo.job.len == 0 || jobs_of(run, &want->result, slot, want->undo.job).count == 0);
-    struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
-    for (const struct msg_delete_job *job = jobs.items; has_returned && job < jobs.items + jobs.count; job++) {
-        if (job->ended_index <= first_index || bytes_is_equal(job->job, want->undo.job))
-            continue;
-        ck_assert(is_listed(want, job->job));
-        ck_assert(jobs_of(run, &want->result, slot, job->job).items[0].state != DELETE_JOB_DONE);
-        met.later_jobs++;
-    }
-}
-
-/* A restore may refuse an undo only if the delete log is incomplete, if a slot lacks the job, or if nothing would return. */
-static void check_refusal(struct run *run, struct expected *want, enum err err)
-{
-    bool has_whole_logs = true;
-    ck_assert_msg(want->undone != NULL && (err == ERR_CONFLICT || err == ERR_NOT_FOUND), "%s", want->restore.why.text);
-    met.refused++;
-    for (uint32_t slot = 0; slot < SLOTS; slot++) {
-        struct store_value value;
-        struct bytes floor;
-        store_value_init(&value);
-        has_whole_logs &= want->slots[slot].has_base && want->slots[slot].is_exact &&
-                          store_get_slot_value(want->decider.store, NULL, slot, STORE_SLOT_FLOOR, &value, &floor) != OK;
-        store_value_done(&value);
-        has_whole_logs &= want->undo.job.len == 0 || jobs_of(run, &want->decider, slot, want->undo.job).count > 0;
-    }
-    ck_assert_msg(!has_whole_logs || err == ERR_NOT_FOUND, "%s", want->restore.why.text);
-    for (uint32_t c = 0; has_whole_logs && c < CHANNELS; c++)
-        (void)check_returned(run, want, run->channels[c], &(struct msg_page){0});
-}
-
 /* ---- the result -------------------------------------------------------------------------------------- */
 
 static uint64_t listed_as_lost(const struct restore_report *report, struct channel channel)
@@ -692,14 +548,13 @@ static void check_deleted_stay_deleted(struct run *run, const struct expected *w
     for (const struct offer *offer = slot->offers; offer < slot->offers + slot->offers_count; offer++)
         known = MAX(known, offer->is_directory ? 0 : offer->pos.index);
     for (const struct removal *one = run->removals; one < run->removals + run->removals_count; one++)
-        if (channel_is_equal(one->channel, channel) && one->index <= known && want->undone == NULL)
+        if (channel_is_equal(one->channel, channel) && one->index <= known)
             for (const struct msg_message *at = got.messages; at < got.messages + got.messages_count; at++)
                 ck_assert(at->seq < one->seqs.start || at->seq > one->seqs.end ||
                           version_index(&want->result, channel, at->seq) >= one->index);
 }
 
-/* Returns the number of messages that an undo has brought back. */
-static uint32_t check_channel(struct run *run, struct expected *want, struct channel channel)
+static void check_channel(struct run *run, struct expected *want, struct channel channel)
 {
     uint32_t slot = slot_of(channel), kept = 0;
     struct msg_page decided = state_page(&want->decider, channel, &run->arena);
@@ -712,12 +567,9 @@ static uint32_t check_channel(struct run *run, struct expected *want, struct cha
         kept++;
         bytes += one->body.payload.len;
     }
-    uint32_t returned = check_returned(run, want, channel, &got);
-    ck_assert_msg(got.messages_count == kept + returned, "%u messages instead of %u and %u that return",
-                  got.messages_count, kept, returned);
+    ck_assert_uint_eq(got.messages_count, kept);
     ck_assert_uint_eq(listed_as_lost(&want->restore.report, channel), decided.messages_count - kept);
-    if (returned > 0)
-        return returned;
+
     struct msg_channel figures = figures_of(run, &want->result, channel),
                        model = figures_of(run, &want->decider, channel);
     ck_assert_uint_eq(figures.bytes, bytes);
@@ -725,11 +577,10 @@ static uint32_t check_channel(struct run *run, struct expected *want, struct cha
     ck_assert_uint_eq(figures.created_ms, model.created_ms);
     ck_assert_uint_eq(figures.retention_max_messages, model.retention_max_messages);
     ck_assert(state_has_text(&want->result, slot, channel.id) == state_has_text(&want->decider, slot, channel.id));
-    return 0;
 }
 
-/* The sum of the hashes of the rows of users, of the records of requested deletes, and of the consumers. With has_all,
- * also of all other records and of the dedup rows. */
+/* The sum of the hashes of the rows of users and of the consumers. With has_all, also of the delete records and of the dedup
+ * rows. */
 static struct hash128 sum_of_state(const struct state *state, uint32_t slot, bool has_all)
 {
     struct hash128 sum = {0};
@@ -740,9 +591,8 @@ static struct hash128 sum_of_state(const struct state *state, uint32_t slot, boo
     }
     ck_assert_int_eq(store_iter_done(iter), OK);
     iter = store_iter_delete_log(state->store, NULL, slot, NULL, 0, UINT64_MAX);
-    while (store_iter_next(iter))
-        if (has_all || delete_is_requested(&store_iter_delete_record(iter)->origin))
-            sum = hash128_add(sum, row_delete_record_hash(slot, store_iter_delete_record(iter)));
+    while (has_all && store_iter_next(iter))
+        sum = hash128_add(sum, row_delete_record_hash(slot, store_iter_delete_record(iter)));
     ck_assert_int_eq(store_iter_done(iter), OK);
     iter = store_iter_dedup(state->store, NULL, slot);
     while (has_all && store_iter_next(iter)) {
@@ -784,8 +634,6 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
         const struct msg_delete_job *job = &got.items[0];
         ck_assert(job->blocks == blocks);
         ck_assert((job->selection.from_uid.len > 0) == (job->state == DELETE_JOB_RUNNING || blocks));
-        if (is_listed(want, id) && job->state == DELETE_JOB_CANCELLED)
-            continue; /* by the undo */
         ck_assert((job->state == DELETE_JOB_DONE) == was_done);
         ck_assert(was_done || !(runs || is_cancelled) || (job->state == DELETE_JOB_CANCELLED) == is_cancelled);
     }
@@ -819,9 +667,8 @@ static void check_jobs_and_rules(struct run *run, const struct expected *want)
             continue;
         revision = MAX(revision, rules_of(run, &want->decider, slot).revision);
         struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
-        for (uint32_t i = 0; i < jobs.count; i++)
-            if (!bytes_is_equal(jobs.items[i].job, want->undo.job))
-                check_job(run, want, jobs.items[i].job);
+        for (uint32_t i = 0; i < jobs.count && want->restore.report.short_history.count == 0; i++)
+            check_job(run, want, jobs.items[i].job);
     }
     for (uint32_t slot = 0; slot < SLOTS; slot++)
         ck_assert_uint_eq(rules_of(run, &want->result, slot).revision, revision);
@@ -830,21 +677,22 @@ static void check_jobs_and_rules(struct run *run, const struct expected *want)
 static void check_slot(struct run *run, struct expected *want, uint32_t slot)
 {
     const struct expected_slot *expected = &want->slots[slot];
-    uint32_t returned = 0;
     ck_assert(ranges_has(&want->restore.report.empty_slots, slot) == (expected->decider == NULL));
     for (uint32_t c = slot; c < CHANNELS; c += SLOTS) {
         check_deleted_stay_deleted(run, want, run->channels[c]);
         if (expected->is_exact)
-            returned += check_channel(run, want, run->channels[c]);
+            check_channel(run, want, run->channels[c]);
     }
     if (!expected->is_exact)
         return;
     check_time(run, want, slot);
-    if (want->undone != NULL)
-        check_undone_slot(run, want, slot, returned > 0);
-    else
-        ck_assert(hash128_is_equal(sum_of_state(&want->result, slot, expected->has_base),
-                                   sum_of_state(&want->decider, slot, expected->has_base)));
+
+    /* Unless the restore says otherwise, it has the whole history. */
+    bool is_short = ranges_has(&want->restore.report.short_history, slot);
+    ck_assert(!is_short || !expected->has_base);
+    met.short_history += is_short;
+    ck_assert(
+        hash128_is_equal(sum_of_state(&want->result, slot, !is_short), sum_of_state(&want->decider, slot, !is_short)));
 }
 
 /* A retry stores a message again only if its dedup row has expired, or if the message is lost. */
@@ -885,10 +733,8 @@ static void check_result(struct run *run, struct expected *want)
         check_slot(run, want, slot);
         is_exact &= want->slots[slot].is_exact || want->slots[slot].decider == NULL;
     }
-    if (is_exact) {
+    if (is_exact)
         check_jobs_and_rules(run, want);
-        ck_assert_uint_eq(report->returned, want->returned);
-    }
     for (uint32_t i = 0; i < run->sends_count; i++)
         check_retry(want, &run->sends[i]);
     check_new_messages(run, want);
@@ -900,33 +746,27 @@ static void check_result(struct run *run, struct expected *want)
     }
     met.complete += !restore_has_losses(report);
     met.lossy += report->lost_count > 0;
-    met.returned += report->returned > 0;
     state_close(&want->result);
 }
 
-/* Returns the restored disk, or NULL if the restore has refused an undo. */
+/* Returns the restored disk. */
 static struct memdisk *check_restore(struct run *run)
 {
     struct expected *want = arena_zero(&run->arena, sizeof(*want));
     uint64_t decided[SLOTS];
     choose_sources(run, want);
-    bool has_damage = one_in(run, 4);
-    if (has_damage)
+    if (one_in(run, 4))
         draw_damage(run, want);
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         expect_slot(run, want, slot);
         decided[slot] = want->slots[slot].decided;
     }
-    if (!has_damage && !one_in(run, 3))
-        draw_undo(run, want);
     want->decider = past_state_at(run->past, decided);
-    enum err err = past_restore(run->past, want->sources, want->sources_count,
-                                want->undone != NULL ? &want->undo : NULL, &want->restore);
-    if (err == OK)
-        check_result(run, want);
-    else
-        check_refusal(run, want, err);
-    struct memdisk *ret = err == OK ? memdisk_clone(want->restore.disk) : NULL;
+    enum err err = past_restore(run->past, want->sources, want->sources_count, NULL, &want->restore);
+    ck_assert_msg(err == OK, "%s", want->restore.why.text);
+    check_result(run, want);
+
+    struct memdisk *ret = memdisk_clone(want->restore.disk);
     state_close(&want->decider);
     source_done(&want->damaged);
     memrestore_done(&want->restore);
@@ -950,11 +790,8 @@ static void run_seed(uint64_t seed)
         draw_history(run);
         restored = NULL;
         for (int i = 0; i < RESTORES && run->sources_count > 0; i++) {
-            struct memdisk *disk = check_restore(run);
-            if (disk == NULL)
-                continue;
             memdisk_free(restored);
-            restored = disk;
+            restored = check_restore(run);
         }
         for (uint32_t i = 0; i < run->sources_count; i++)
             source_done(&run->sources[i]);
@@ -976,8 +813,7 @@ START_TEST(restores_match_the_model)
         run_seed(strtoull(only, NULL, 10));
     for (uint64_t seed = 1; only == NULL && seed <= unit_rounds(SEEDS); seed++)
         run_seed(seed);
-    bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.returned > 0 &&
-                       met.kept_deleted > 0 && met.recalled > 0 && met.refused > 0 && met.later_jobs > 0;
+    bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.short_history > 0;
     bool is_full_run = only == NULL && unit_rounds(SEEDS) >= SEEDS; /* a shorter one may miss a rare case */
     ck_assert_msg(!is_full_run || has_met_all, "the histories leave out a case");
 }

@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the ids of --undo and --undo-from, and prints what the undo has done (undo.h). */
+#include "undo.h"
+
+#include "base/alloc.h"
+#include "text/jvalue.h"
+#include "text/number.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- the ids --------------------------------------------------------------------------------------- */
+
+/* Whether the text is one word of printable ASCII, as the id of each job is. */
+static bool may_be_job_id(struct bytes id)
+{
+    for (size_t i = 0; i < id.len; i++)
+        if (id.data[i] <= ' ' || id.data[i] > '~' || id.data[i] == ',')
+            return false;
+    return id.len > 0 && id.len <= DELETE_TEXT_MAX_BYTES;
+}
+
+enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
+{
+    uint64_t slot, log_index;
+    if (number_parse_pair(id, UINT64_MAX, &slot, &log_index) && slot <= UINT32_MAX) {
+        ids->deletes = alloc_grow(ids->deletes, ids->deletes_count, &ids->deletes_capacity, sizeof(*ids->deletes));
+        ids->deletes[ids->deletes_count++] = (struct msg_delete_id){(uint32_t)slot, log_index};
+        return OK;
+    }
+
+    if (!may_be_job_id(id))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "expected one id of a delete, such as 3-17, or of a job, such as delete-0123456789abcdef");
+    ids->jobs = alloc_grow(ids->jobs, ids->jobs_count, &ids->jobs_capacity, sizeof(*ids->jobs));
+    ids->jobs[ids->jobs_count++] = bytes_of(alloc_copy(id.data, id.len), id.len);
+    return OK;
+}
+
+/* Adds the id of a delete record. The restore would refuse an erasure or an edit too, but only after hours. */
+static enum err add_record(struct undo_ids *ids, const struct jvalue *record, struct why *why)
+{
+    const struct jvalue *id = jvalue_find(record, "delete_id"), *erase = jvalue_find(record, "erase");
+    if (id == NULL || id->kind != JVALUE_STRING)
+        return why_set(why, ERR_BAD_PARAMETER, "expected a record of 'lethectl delete-log list -o ndjson'");
+    if (erase != NULL && erase->kind == JVALUE_TRUE)
+        return why_set(why, ERR_BAD_PARAMETER, "this is an erasure, which cannot be undone: remove the line");
+    if (jvalue_find(record, "replaced_version") != NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "this is an edit, which cannot be undone: remove the line");
+    return undo_ids_add(ids, id->string, why);
+}
+
+static enum err add_line(struct undo_ids *ids, struct bytes line, struct why *why)
+{
+    if (line.data[0] != '{')
+        return undo_ids_add(ids, line, why);
+
+    struct arena arena;
+    const struct jvalue *record;
+    arena_init(&arena);
+    enum err err = jvalue_parse(line, 1, &arena, &record, NULL);
+    if (err == OK)
+        err = add_record(ids, record, why);
+    else
+        err = why_set(why, ERR_BAD_PARAMETER, "expected a whole record on each line, as '-o ndjson' writes them");
+    arena_done(&arena);
+    return err;
+}
+
+enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *why)
+{
+    FILE *file = fopen(path, "re");
+    if (file == NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "cannot open '%s': %s", path, strerror(errno));
+
+    char *line = NULL;
+    size_t capacity = 0;
+    uint64_t number = 0, added = 0;
+    enum err err = OK;
+    for (ssize_t len; err == OK && (len = getline(&line, &capacity, file)) >= 0;) {
+        while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r' || line[len - 1] == ' '))
+            len--;
+        number++;
+        added += len > 0;
+        err = len > 0 ? add_line(ids, bytes_of(line, (size_t)len), why) : OK;
+    }
+
+    /* A file without ids must not turn the undo into a plain restore. */
+    if (err != OK)
+        why_wrap(why, "line %" PRIu64 " of '%s'", number, path);
+    else if (ferror(file))
+        err = why_set(why, ERR_BAD_PARAMETER, "cannot read '%s': %s", path, strerror(errno));
+    else if (added == 0)
+        err = why_set(why, ERR_BAD_PARAMETER, "'%s' has no id to undo", path);
+    free(line);
+    (void)fclose(file);
+    return err;
+}
+
+bool undo_ids_is_empty(const struct undo_ids *ids)
+{
+    return ids->deletes_count == 0 && ids->jobs_count == 0;
+}
+
+struct msg_undo undo_ids_get(const struct undo_ids *ids)
+{
+    return (struct msg_undo){ids->deletes, ids->deletes_count, ids->jobs, ids->jobs_count};
+}
+
+void undo_ids_done(struct undo_ids *ids)
+{
+    for (uint32_t i = 0; i < ids->jobs_count; i++)
+        free((void *)ids->jobs[i].data);
+    free(ids->jobs);
+    free(ids->deletes);
+    *ids = (struct undo_ids){0};
+}
+
+/* ---- the result ------------------------------------------------------------------------------------ */
+
+static const char *plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* Prints a text from a source without control characters. */
+static void print_plain(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++)
+        putchar(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
+}
+
+static void print_channel(struct channel channel)
+{
+    if (channel.id.len == 0) {
+        printf("a forgotten channel");
+        return;
+    }
+    printf("%u/", channel.type);
+    print_plain(channel.id);
+}
+
+static void print_reason(const struct msg_kept *kept)
+{
+    switch (kept->reason) {
+    case MSG_KEPT_BY_DELETE:
+        printf("also asked for by the %s %u-%" PRIu64, kept->is_erasure ? "erasure" : "delete", kept->delete_id.slot,
+               kept->delete_id.log_index);
+        break;
+    case MSG_KEPT_BY_JOB:
+        printf("also asked for by the %s ", kept->is_erasure ? "erasure" : "job");
+        print_plain(kept->job);
+        break;
+    case MSG_KEPT_IN_DOUBT:
+        printf("possibly asked for by a later job that has removed its names, such as the %s ",
+               kept->is_erasure ? "erasure" : "job");
+        print_plain(kept->job);
+        break;
+    case MSG_KEPT_EDITED:
+        printf("edited after the last backup from before the delete");
+        break;
+    case MSG_KEPT_NAME_USED:
+        printf("the channel was forgotten, and its name was then deleted, forgotten or imported into");
+        break;
+    case MSG_KEPT_SHORT_LOG:
+        printf("the delete log does not reach back to a backup from before the delete");
+        break;
+    case MSG_KEPT_NO_SOURCE:
+        printf("in no backup from before the delete");
+        break;
+    }
+}
+
+static void print_kept(const struct restore_report *report)
+{
+    bool may_name_more = false;
+    if (report->kept_count > 0)
+        printf("These stay deleted:\n");
+    for (const struct msg_kept *kept = report->kept; kept != report->kept + report->kept_count; kept++) {
+        printf("  ");
+        print_channel(kept->channel);
+        printf(": %" PRIu64 " message%s: ", kept->count, plural(kept->count));
+        print_reason(kept);
+        printf("\n");
+        may_name_more |= (kept->reason == MSG_KEPT_BY_DELETE || kept->reason == MSG_KEPT_BY_JOB) && !kept->is_erasure;
+    }
+
+    if (may_name_more)
+        printf("If such a delete or job was a part of the mistake, for example a retry, add it with --undo.\n");
+}
+
+static void print_expiring(const struct restore_report *report)
+{
+    bool has_heading = false;
+    for (uint32_t i = 0; i < report->returned_to_count; i++) {
+        if (!report->returned_to[i].expires)
+            continue;
+        if (!has_heading)
+            printf("When the node starts, retention deletes some of them again in these channels. To prevent that,\n"
+                   "restore with --hold, and correct the rule or limit before you lift the hold:\n");
+        has_heading = true;
+        printf("  ");
+        print_channel(report->returned_to[i].channel);
+        printf("\n");
+    }
+}
+
+void undo_print(const struct restore_report *report)
+{
+    printf("The undo brings back %" PRIu64 " of %" PRIu64 " deleted message%s.\n", report->returned, report->undone,
+           plural(report->undone));
+    if (report->undone == 0)
+        printf("What you have named has deleted no message. A retry gets an id of its own: look for the first attempt\n"
+               "with 'lethectl delete-log list', and name both.\n");
+    print_expiring(report);
+    print_kept(report);
+}

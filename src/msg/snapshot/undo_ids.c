@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Turns the ids of an undo into the delete records and jobs of one slot, and removes them at the end.
+ *
+ * A record is undone if the operator has named it, another part of its request, or its job. An erasure is final, and an
+ * edit cannot be taken back, so both are refused. So is a part of a job without the job: the job would stay done, and get
+ * a certificate that is no longer true.
+ *
+ * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job would
+ * run again.
+ */
+#include "msg/snapshot/undoing.h"
+
+static struct job_source source_of(const struct msg_merge *merge, struct arena *arena)
+{
+    return (struct job_source){merge->options.store, NULL, merge->options.slot, arena};
+}
+
+static bool is_of_named_job(const struct undo *undo, const struct row_delete_record *record)
+{
+    return record->origin.request_id.len > 0 && map_find(undo->named_jobs, record->origin.request_id) != NULL;
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------------ */
+
+/* Checks a named job, if it is written already. Its records come after its beginning. */
+static enum err survey_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
+{
+    struct job_rows found;
+    enum err err = jobs_find_id(source_of(merge, scratch), id, &found, NULL);
+    if (err != OK || found.count == 0)
+        return merge_fault(merge, err, why);
+
+    const struct row_delete_job *job = &found.rows[0];
+    if (job->erases)
+        return why_set(why, ERR_CONFLICT, "the job %.*s is an erasure, which cannot be undone", (int)id.len,
+                       (const char *)id.data);
+    if (job->log_index < merge->state.floor.requested)
+        return why_set(why, ERR_CONFLICT,
+                       "the job %.*s is too old: the delete log no longer has all that it has deleted", (int)id.len,
+                       (const char *)id.data);
+
+    merge->undo->first_index = MIN(merge->undo->first_index, job->log_index);
+    return OK;
+}
+
+static enum err remove_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    struct job_rows found;
+    enum err err = jobs_find_id(source_of(merge, scratch), id, &found, NULL);
+    if (err != OK)
+        return merge_fault(merge, err, why);
+
+    /* A slot without a source, or with a short history, is a loss that the report lists anyway. */
+    if (found.count == 0 && merge->decider != NULL && !merge->result.lacks_history)
+        return why_set(why, ERR_NOT_FOUND,
+                       "slot %u does not know the job %.*s: check the id, and add a backup from after the job", slot,
+                       (int)id.len, (const char *)id.data);
+    merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
+    return OK;
+}
+
+/* Calls `each` once for each named job. */
+static enum err for_each_job(struct msg_merge *merge,
+                             enum err (*each)(struct msg_merge *, struct bytes, struct arena *, struct why *),
+                             struct why *why)
+{
+    const struct msg_undo *wanted = merge->undo->wanted;
+    struct arena scratch;
+    enum err err = OK;
+    arena_init(&scratch);
+    for (const struct bytes *id = wanted->jobs; err == OK && id != wanted->jobs + wanted->jobs_count; id++) {
+        bool is_repeated = map_find(merge->undo->named_jobs, *id) != id;
+        if (!is_repeated)
+            err = each(merge, *id, &scratch, why);
+        arena_clear(&scratch);
+    }
+    arena_done(&scratch);
+    return err;
+}
+
+/* ---- records --------------------------------------------------------------------------------------- */
+
+static enum err check_named(struct msg_merge *merge, const struct row_delete_record *record, struct arena *scratch,
+                            struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    if (delete_is_edit(&record->origin) || record->origin.erases)
+        return why_set(why, ERR_CONFLICT, "%u-%" PRIu64 " is an %s, which cannot be undone", slot, record->log_index,
+                       record->origin.erases ? "erasure" : "edit");
+    if (record->origin.request_id.len == 0 || is_of_named_job(merge->undo, record))
+        return OK;
+
+    struct job_rows job;
+    enum err err = jobs_find_id(source_of(merge, scratch), record->origin.request_id, &job, NULL);
+    if (err != OK || job.count == 0)
+        return merge_fault(merge, err, why);
+    return why_set(why, ERR_CONFLICT,
+                   "%u-%" PRIu64 " is a part of a job, which can only be undone as a whole: add --undo %.*s", slot,
+                   record->log_index, (int)job.rows[0].job.len, (const char *)job.rows[0].job.data);
+}
+
+/* The requests that were split into several records. Each part names the one before. */
+struct split_requests {
+    struct map *first_of; /* owned; the log index of a later part -> that of the first, in `arena` */
+    struct arena arena;   /* owned */
+};
+
+static uint64_t first_part_of(const struct split_requests *split, uint64_t log_index)
+{
+    const uint64_t *first = map_find_u64(split->first_of, log_index);
+    return first == NULL ? log_index : *first;
+}
+
+/* Reads the whole delete log. Checks the named records, and puts the first part of each one's request into *ret. */
+static enum err find_named_requests(struct msg_merge *merge, struct split_requests *split, struct ranges *ret,
+                                    struct why *why)
+{
+    struct arena scratch;
+    enum err err = OK;
+    arena_init(&scratch);
+    struct store_iter *iter =
+        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, 0, UINT64_MAX);
+    while (err == OK && store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (record->origin.previous_index != 0) {
+            uint64_t *first = arena_alloc(&split->arena, sizeof(*first));
+            *first = first_part_of(split, record->origin.previous_index);
+            map_put_u64(split->first_of, record->log_index, first);
+        }
+
+        if (ranges_has(&merge->undo->named, record->log_index)) {
+            uint64_t first = first_part_of(split, record->log_index);
+            ranges_add(ret, first, first);
+            err = check_named(merge, record, &scratch, why);
+            arena_clear(&scratch);
+        }
+    }
+    arena_done(&scratch);
+    enum err done = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, done, why) : err;
+}
+
+static struct undone_channel *channel_of(struct msg_merge *merge, const struct row_delete_record *record)
+{
+    struct undo *undo = merge->undo;
+    const struct listed_channel *listed = catalog_find(merge->decider, record->channel);
+    uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
+    struct undone_channel *channel = map_find_u64(undo->by_number, number);
+    if (channel == NULL) {
+        channel = *undo->last_channel = arena_alloc(&undo->arena, sizeof(*channel));
+        *channel = (struct undone_channel){.number = number, .last_kept = &channel->kept};
+        undo->last_channel = &channel->next;
+        map_put_u64(undo->by_number, number, channel);
+    }
+    if (listed != NULL)
+        channel->name = listed->name;
+    return channel;
+}
+
+static void note_undone(struct msg_merge *merge, const struct row_delete_record *record)
+{
+    struct undo *undo = merge->undo;
+    if (ranges_has(&undo->records, record->log_index)) /* an earlier survey has found it */
+        return;
+    ranges_add(&undo->records, record->log_index, record->log_index);
+    undo->first_index = MIN(undo->first_index, record->log_index);
+
+    struct undone_channel *channel = channel_of(merge, record);
+    channel->deleted += record->deleted_count;
+    if (record->trace.is_last && record->ranges_count > 0) {
+        channel->forgotten.index = record->log_index;
+        channel->forgotten.last_seq = MIN(record->ranges[record->ranges_count - 1].end, MSG_SEQ_MAX);
+        channel->forgotten.time_ms = record->deleted_at_ms;
+    }
+}
+
+static enum err find_undone_records(struct msg_merge *merge, const struct split_requests *split,
+                                    const struct ranges *requests, struct why *why)
+{
+    struct store_iter *iter =
+        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, 0, UINT64_MAX);
+    while (store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        bool is_named =
+            ranges_has(requests, first_part_of(split, record->log_index)) || is_of_named_job(merge->undo, record);
+        /* The job of an erasure may be in a source that is not read yet, or lost. */
+        if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
+            note_undone(merge, record);
+    }
+    return merge_fault(merge, store_iter_done(iter), why);
+}
+
+enum err undo_survey(struct msg_merge *merge, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
+    undo->surveys++;
+    undo->surveyed_after = merge->complete_after;
+    if (undo->named.count == 0 && undo->wanted->jobs_count == 0)
+        return OK;
+
+    struct split_requests split = {.first_of = map_new()};
+    struct ranges requests = {0};
+    arena_init(&split.arena);
+    enum err err = for_each_job(merge, survey_job, why);
+    if (err == OK && undo->named.count > 0)
+        err = find_named_requests(merge, &split, &requests, why);
+    if (err == OK)
+        err = find_undone_records(merge, &split, &requests, why);
+
+    ranges_done(&requests);
+    map_free(split.first_of, NULL);
+    arena_done(&split.arena);
+    return err;
+}
+
+/* ---- the end --------------------------------------------------------------------------------------- */
+
+static enum err check_all_found(struct msg_merge *merge, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    uint32_t slot = merge->options.slot;
+    struct ranges unknown = {0};
+    ranges_add_all(&unknown, undo->named.items, undo->named.count);
+    ranges_subtract(&unknown, &undo->records);
+    bool has_unknown = unknown.count > 0;
+    uint64_t index = has_unknown ? unknown.items[0].start : 0;
+    ranges_done(&unknown);
+
+    if (!has_unknown)
+        return OK;
+    if (index > 0 && index <= merge->state.floor.index)
+        return why_set(why, ERR_NOT_FOUND,
+                       "the delete log no longer has a record %u-%" PRIu64 ", so it cannot be undone", slot, index);
+    return why_set(why, ERR_NOT_FOUND,
+                   "no source knows the delete %u-%" PRIu64 ": check the id, and add the backups from after it", slot,
+                   index);
+}
+
+static enum err remove_records(struct msg_merge *merge, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    uint32_t slot = merge->options.slot;
+    if (undo->records.count == 0)
+        return OK;
+
+    struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
+    struct store_iter *iter =
+        store_iter_delete_log(merge->options.store, snapshot, slot, NULL, undo->first_index, UINT64_MAX);
+    enum err err = OK;
+    while (err == OK && store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (!ranges_has(&undo->records, record->log_index))
+            continue;
+        store_remove_delete_record(merge->batch, slot, record);
+        merge_sub_hash(merge, row_delete_record_hash(slot, record));
+        merge->state.delete_records--;
+        merge->state.floor.kept_count -= record->log_index <= merge->state.floor.index;
+        err = merge_write_if_full(merge, why);
+    }
+    enum err done = store_iter_done(iter);
+    store_snapshot_free(merge->options.store, snapshot);
+    return err == OK ? merge_fault(merge, done, why) : err;
+}
+
+enum err undo_remove(struct msg_merge *merge, struct why *why)
+{
+    enum err err = check_all_found(merge, why);
+    if (err == OK)
+        err = for_each_job(merge, remove_job, why);
+    return err == OK ? remove_records(merge, why) : err;
+}

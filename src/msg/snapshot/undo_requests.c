@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds the requests that an undo does not take back, and that have asked for the delete of a message too.
+ *
+ * A request for one channel has a record of all that it has asked for, also if the messages were gone already
+ * (apply/delete.c). A job has records only of what it has found, so its selection decides. But an ended job has lost its
+ * names. Such a job counts as selecting a message unless something shows that it does not:
+ *
+ * - It has the numbers of the channels that its channel id or prefix selected (enum job_channels).
+ * - A job that is done has removed the rows of its users from the index of users. So a row that is older than the job, and
+ *   is still there, belongs to someone else.
+ *
+ * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it.
+ */
+#include <stdlib.h>
+
+#include "msg/snapshot/undoing.h"
+
+/* ---- claims ---------------------------------------------------------------------------------------- */
+
+static void append_claim(struct claims *claims, struct claim claim, struct range seqs)
+{
+    claim.seqs = seqs;
+    claims->items = alloc_grow(claims->items, claims->count, &claims->capacity, sizeof(claim));
+    claims->items[claims->count++] = claim;
+}
+
+/* Adds the parts of claim.seqs that no earlier claim has. */
+static void claims_add(struct claims *claims, struct claim claim)
+{
+    const struct ranges *taken = &claims->seqs;
+    uint64_t from = claim.seqs.start, end = MIN(claim.seqs.end, MSG_SEQ_MAX);
+    if (from > end)
+        return;
+
+    for (size_t i = ranges_first_ending_from(taken, from); i < taken->count && taken->items[i].start <= end; i++) {
+        if (taken->items[i].start > from)
+            append_claim(claims, claim, (struct range){from, taken->items[i].start - 1});
+        from = taken->items[i].end + 1;
+    }
+    if (from <= end)
+        append_claim(claims, claim, (struct range){from, end});
+    ranges_add(&claims->seqs, claim.seqs.start, end);
+}
+
+static int compare_claims(const void *a, const void *b)
+{
+    return compare_u64s(&((const struct claim *)a)->seqs.start, &((const struct claim *)b)->seqs.start);
+}
+
+static void claims_sort(struct claims *claims)
+{
+    if (claims->count > 1)
+        qsort(claims->items, claims->count, sizeof(*claims->items), compare_claims);
+}
+
+static int compare_with_claim(const void *seq, const void *claim)
+{
+    const struct range *seqs = &((const struct claim *)claim)->seqs;
+    return (*(const uint64_t *)seq > seqs->end) - (*(const uint64_t *)seq < seqs->start);
+}
+
+const struct claim *claims_find(const struct claims *claims, uint64_t seq)
+{
+    if (claims->count == 0)
+        return NULL;
+    return bsearch(&seq, claims->items, claims->count, sizeof(*claims->items), compare_with_claim);
+}
+
+static void claims_done(struct claims *claims)
+{
+    ranges_done(&claims->seqs);
+    free(claims->items);
+}
+
+/* ---- delete records -------------------------------------------------------------------------------- */
+
+void later_records_done(struct later_records *later)
+{
+    claims_done(&later->removers);
+    claims_done(&later->others);
+    ranges_done(&later->edited);
+    *later = (struct later_records){0};
+}
+
+static void note_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
+{
+    if (delete_is_edit(&record->origin)) {
+        ranges_add_all(&later->edited, record->ranges, record->ranges_count);
+        return;
+    }
+
+    /* A retention limit always means the oldest messages. Its record only begins at the first one that was left. */
+    bool is_by_limit = delete_is_by_retention(&record->origin) &&
+                       !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
+    for (uint32_t i = 0; i < record->ranges_count; i++) {
+        struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
+        claims_add(&later->removers, claim);
+        if (is_by_limit)
+            claim.seqs.start = 1;
+        if (!is_undone)
+            claims_add(&later->others, claim);
+    }
+}
+
+/* Returns a map from numbers to the undone channels of the current source. A channel that has the name of a forgotten one
+ * continues its seqs, so a record of either concerns the messages of the old one. */
+static struct map *map_source_channels(struct msg_merge *merge)
+{
+    struct map *ret = map_new();
+    for (const struct listed_channel *then = merge->source->channels; then != NULL; then = then->next) {
+        struct undone_channel *channel = map_find_u64(merge->undo->by_number, then->row.number);
+        if (channel == NULL)
+            continue;
+        if (channel->name.id.len == 0)
+            channel->name = (struct channel){then->name.type, arena_copy(&merge->undo->arena, then->name.id)};
+
+        const struct listed_channel *now = catalog_find(merge->decider, then->name);
+        map_put_u64(ret, then->row.number, channel);
+        if (now != NULL)
+            map_put_u64(ret, now->row.number, channel);
+    }
+    return ret;
+}
+
+enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    struct map *channels = map_source_channels(merge);
+    struct store_iter *iter = store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL,
+                                                    merge->source->scope.index + 1, UINT64_MAX);
+    while (store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        const struct listed_channel *named = catalog_find(merge->decider, record->channel);
+        struct undone_channel *channel =
+            map_find_u64(channels, named == NULL ? record->trace.number : named->row.number);
+        if (channel != NULL)
+            note_record(&channel->later, record, ranges_has(&undo->records, record->log_index));
+    }
+    map_free(channels, NULL);
+
+    for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
+        claims_sort(&channel->later.removers);
+        claims_sort(&channel->later.others);
+    }
+    return merge_fault(merge, store_iter_done(iter), why);
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------------ */
+
+/* Whether a job selects something. The order matters: the lower of two answers is that for both conditions. */
+enum answer { NO, MAYBE, YES };
+
+static bool lists_channel(const struct row_delete_job *job, uint64_t number)
+{
+    struct reader numbers = reader_of(job->channel_numbers);
+    while (reader_left(&numbers) > 0)
+        if (reader_le64(&numbers) == number)
+            return true;
+    return false;
+}
+
+static enum answer selects_channel(const struct row_delete_job *job, const struct undone_channel *channel)
+{
+    const struct selection *selection = &job->selection;
+    if (!selection_has_channel(selection, channel->name) ||
+        !bytes_has_prefix(channel->name.id, selection->token_prefix))
+        return NO;
+    if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
+        return YES;
+    if (job->channels == JOB_CHANNELS_NONE)
+        return NO;
+
+    bool was_gone = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
+    if (job->channels != JOB_CHANNELS_LISTED || was_gone)
+        return MAYBE;
+    return lists_channel(job, channel->number) ? YES : NO;
+}
+
+static enum answer selects_sender(const struct row_delete_job *job, const struct sender *sender)
+{
+    const struct selection *selection = &job->selection;
+    if (selection->from_uid.len == 0 && (selection->withheld & SELECTION_FROM_UID) == 0)
+        return YES;
+    if (sender->name.len == 0)
+        return NO;
+    if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
+        return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
+
+    bool has_removed_rows = job->state == DELETE_JOB_DONE && selection->before_ms == 0; /* see user_channels_remove */
+    return has_removed_rows && sender->row_index < job->log_index ? NO : MAYBE;
+}
+
+static enum answer selects(const struct row_delete_job *job, const struct undone_channel *channel,
+                           const struct sender *sender)
+{
+    enum answer of_sender = selects_sender(job, sender);
+    if (of_sender == NO)
+        return NO;
+    enum answer of_channel = selects_channel(job, channel);
+    return MIN(of_sender, of_channel);
+}
+
+/* A job that had ended when the message was removed has seen it, and left it. */
+static bool covers(const struct row_delete_job *job, const struct row_message *message, uint64_t removed_index)
+{
+    bool had_ended = job->state != DELETE_JOB_RUNNING && job->ended_index < removed_index;
+    bool is_old_enough = job->selection.before_ms == 0 || message->timestamp_ms < job->selection.before_ms;
+    return !had_ended && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
+}
+
+static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    struct job_rows found, *jobs = &undo->jobs;
+    const struct job_source source = {merge->options.store, NULL, merge->options.slot, &undo->jobs_arena};
+    enum err err = jobs_find(source, range, &found, NULL);
+    for (uint32_t i = 0; err == OK && i < found.count; i++) {
+        if (map_find(undo->named_jobs, found.rows[i].job) != NULL)
+            continue;
+        if (jobs->count == jobs->capacity)
+            jobs->rows = arena_grow(source.arena, jobs->rows, jobs->count, &jobs->capacity, sizeof(*jobs->rows));
+        jobs->rows[jobs->count++] = found.rows[i];
+    }
+    return merge_fault(merge, err, why);
+}
+
+/* Reads the other jobs, unless no source has added any since the last time. */
+static enum err read_jobs(struct msg_merge *merge, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    if (undo->jobs_survey == undo->surveys)
+        return OK;
+
+    arena_clear(&undo->jobs_arena);
+    undo->jobs = (struct job_rows){0};
+    undo->jobs_survey = undo->surveys;
+    enum err err = add_jobs(merge, jobs_changed_after(undo->first_index), why);
+    return err == OK ? add_jobs(merge, jobs_all_of(JOB_INDEX_RUNNING), why) : err;
+}
+
+enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
+                       const struct row_message *message, uint64_t removed_index, const struct row_delete_job **ret,
+                       bool *ret_is_certain, struct why *why)
+{
+    struct undo *undo = merge->undo;
+    *ret = NULL;
+    *ret_is_certain = false;
+    enum err err = read_jobs(merge, why);
+    if (err != OK)
+        return err;
+
+    /* There can be thousands of jobs, and most senders have none. So look at all of them only once for each sender. */
+    const struct job_rows *jobs = &undo->jobs;
+    if (sender->survey != undo->surveys) {
+        sender->survey = undo->surveys;
+        sender->is_suspected = false;
+        for (uint32_t i = 0; !sender->is_suspected && i < jobs->count; i++)
+            sender->is_suspected = selects(&jobs->rows[i], channel, sender) != NO;
+    }
+
+    for (uint32_t i = 0; sender->is_suspected && *ret == NULL && i < jobs->count; i++) {
+        enum answer answer =
+            covers(&jobs->rows[i], message, removed_index) ? selects(&jobs->rows[i], channel, sender) : NO;
+        if (answer != NO) {
+            *ret = &jobs->rows[i];
+            *ret_is_certain = answer == YES;
+        }
+    }
+    return OK;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private header of src/msg/snapshot: the state of an undo in one slot. undo_ids.c finds what is taken back,
+ * undo_requests.c what else has asked for a delete, and undo.c brings the messages back. Thread: as msg/snapshot.h. */
+#ifndef MSG_SNAPSHOT_UNDOING_H
+#define MSG_SNAPSHOT_UNDOING_H
+
+#include "msg/apply/jobs.h"
+#include "msg/snapshot/merging.h"
+
+/* Seqs that one delete record covers. */
+struct claim {
+    struct range seqs;
+    uint64_t log_index;
+    bool is_undone, erases;
+};
+
+/* For each seq, the first record of some kind that covers it. */
+struct claims {
+    struct ranges seqs;  /* owned; of all items */
+    struct claim *items; /* owned; they do not overlap, and ascend once all are added */
+    uint32_t count, capacity;
+};
+
+/* What the delete log says of a channel, from the log index of the current source on. */
+struct later_records {
+    struct claims removers; /* all deletes. The first one of a seq has removed its message */
+    struct claims others;   /* the deletes that are not undone */
+    struct ranges edited;   /* owned */
+};
+
+struct kept_messages {
+    struct kept_messages *next;
+    struct msg_kept kept; /* without its channel */
+};
+
+/* A channel in which a record is undone. It is known by its number, because the records of a forgotten channel have no
+ * name. */
+struct undone_channel {
+    struct undone_channel *next;
+    uint64_t number;     /* row_channel.number */
+    struct channel name; /* its id is empty until a record or a source has shown it */
+    uint64_t deleted;    /* the messages that the undone records have removed */
+    /* The undone record that has forgotten the channel; index 0: none. */
+    struct {
+        uint64_t index, last_seq, time_ms;
+    } forgotten;
+
+    struct later_records later; /* valid during one source */
+
+    /* Of a forgotten channel: the channel that has its name now, and takes its messages. */
+    struct listed_channel *successor; /* borrowed; NULL: not yet known */
+    uint64_t latest_ms;               /* a message with a later time would be out of order there */
+
+    struct ranges judged; /* owned; the seqs that have returned or are in `kept` */
+    uint64_t returned;
+    struct range returned_seqs; /* the first and the last */
+    struct kept_messages *kept, **last_kept;
+};
+
+/* A user who has written a message that an undone record has removed, in one channel. */
+struct sender {
+    struct sender *next;
+    struct bytes name;
+    struct channel channel;
+    uint64_t row_index; /* the log index of the user's row in the deciding source; UINT64_MAX: it has no such row */
+    uint32_t survey;    /* the value of undo.surveys for which is_suspected is valid */
+    bool is_suspected;  /* some job may select this user in this channel */
+    struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */
+};
+
+struct undo {
+    struct arena arena; /* owned; the channels, the senders, and the values of the maps */
+
+    /* What the operator has named. */
+    const struct msg_undo *wanted; /* borrowed */
+    struct ranges named;           /* owned; the log indexes of the deletes in this slot */
+    struct map *named_jobs;        /* owned; by id. The values mean nothing */
+
+    /* The results of undo_survey. */
+    uint32_t surveys;        /* how often it has run */
+    uint64_t surveyed_after; /* msg_merge.complete_after at the last time */
+    struct ranges records;   /* owned; the log indexes of all undone records that are written */
+    uint64_t first_index;    /* nothing is undone below this log index; UINT64_MAX: nothing in this slot is */
+    struct undone_channel *channels, **last_channel;
+    struct map *by_number; /* owned; of the channels */
+
+    /* The other jobs that had not ended by first_index, in their own arena. */
+    struct arena jobs_arena; /* owned */
+    struct job_rows jobs;
+    uint32_t jobs_survey; /* the value of `surveys` for which they were read */
+
+    struct sender *senders;
+    struct map *by_sender; /* owned; the channel's number and the user's name -> struct sender */
+    struct map *by_reason; /* owned; the channel's number, a reason and a log index -> struct kept_messages */
+    struct buf key;        /* owned; of these two maps */
+
+    bool has_read_later; /* each channel's `later` is that of the current source */
+    bool has_read_all;   /* a whole full source from before first_index was read */
+    bool has_short_log;  /* a source was of no use, because the delete log is not complete since then */
+};
+
+/* ---- undo_ids.c ------------------------------------------------------------------------------------ */
+/* Finds the undone records among those that are written, and their channels.
+ * Errors: ERR_CONFLICT  as msg_merge_end_source */
+MUST_USE enum err undo_survey(struct msg_merge *merge, struct why *why);
+/* Removes the undone records and jobs. Errors: ERR_NOT_FOUND  one that was named is not there */
+MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);
+
+/* ---- undo_requests.c ------------------------------------------------------------------------------- */
+/* Fills `later` of the undone channels that the current source has. Its catalog must be complete. */
+MUST_USE enum err undo_read_later_records(struct msg_merge *merge, struct why *why);
+void later_records_done(struct later_records *later);
+const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* NULL: no record covers it */
+/* Finds the first job that selects a message, or that may; *ret is NULL if there is none. removed_index: of the record
+ * that has removed the message. *ret is valid until the next undo_survey. */
+MUST_USE enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
+                                const struct row_message *message, uint64_t removed_index,
+                                const struct row_delete_job **ret, bool *ret_is_certain, struct why *why);
+
+#endif
