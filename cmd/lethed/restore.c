@@ -60,7 +60,7 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
 {
     /* clang-format off */
     const struct flag flags[] = {
-        FLAG("from", 0, TEXT, to, "SOURCE", "a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
+        FLAG("from", 0, TEXT, to, "SOURCE", "a folder of backups, a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
         FLAG("data-dir", 0, TEXT, &to->data_dir, "NEW", "data directory to create, or an empty one to fill"),
         FLAG("yes", 'y', SWITCH, &to->is_yes, NULL, "do not ask for confirmation"),
         FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
@@ -260,10 +260,24 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
     return err;
 }
 
+/* Opens the sources, and lists those that were found in folders. */
+static enum err open_sources(const struct arguments *arguments, struct restore_sources *sources, struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < arguments->paths_count; i++)
+        err = restore_add_sources(sources, arguments->paths[i], why);
+
+    for (uint32_t i = sources->count; err == OK && i-- > 0;) /* a folder's files were added the last name first */
+        if (sources->items[i].found_path != NULL)
+            printf("Using '%s'.\n", sources->items[i].name);
+    (void)fflush(stdout);
+    return err;
+}
+
 int lethed_restore(int argc, char **argv)
 {
     struct arguments arguments;
-    struct restore_source sources[RESTORE_SOURCES_MAX];
+    struct restore_sources sources = {.on_warning = on_warning};
     struct restore *restore = NULL;
     struct why why = {0};
     int code = LETHED_OK;
@@ -273,7 +287,7 @@ int lethed_restore(int argc, char **argv)
     }
 
     const struct msg_undo undo = undo_ids_get(&arguments.undo);
-    struct restore_options options = {.sources = sources,
+    struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),
                                       .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &undo,
                                       .on_progress = on_progress,
@@ -281,16 +295,16 @@ int lethed_restore(int argc, char **argv)
                                       .on_report = on_report,
                                       .arg = &arguments};
     enum err err = restore_check_dir(arguments.data_dir, &why);
-    for (; err == OK && options.sources_count < arguments.paths_count; options.sources_count++)
-        err = restore_open_source(arguments.paths[options.sources_count], &sources[options.sources_count], &why);
+    if (err == OK)
+        err = open_sources(&arguments, &sources, &why);
+    options.sources_count = sources.count;
     if (err == OK)
         err = restore_begin(&options, &restore, &why);
     if (err == OK)
         err = run(&arguments, restore, &why);
     restore_free(restore);
+    restore_sources_done(&sources);
     undo_ids_done(&arguments.undo);
-    for (uint32_t i = 0; i < options.sources_count; i++)
-        restore_close_source(&sources[i]);
     if (err == OK)
         return LETHED_OK;
     (void)fflush(stdout);

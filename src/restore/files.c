@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
-#include "restore/restore.h"
+#include "restore/restoring.h"
 #include "sys/file.h"
 
 enum { FREE_MIN_BYTES = 16 << 20 };
@@ -95,22 +95,166 @@ static enum err open_directory(const char *dir, struct store **ret, struct why *
     return err;
 }
 
-enum err restore_open_source(const char *path, struct restore_source *ret, struct why *why)
-{
-    struct stat status;
-    bool is_input = strcmp(path, "-") == 0;
-    *ret = (struct restore_source){.name = is_input ? "standard input" : path, .fd = -1};
-    if (!is_input && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
-        return open_directory(path, &ret->store, why);
-    ret->fd = is_input ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
-    return ret->fd >= 0 ? OK : system_error("read", ret->name, why);
-}
-
 void restore_close_source(struct restore_source *source)
 {
     store_close(source->store);
     if (source->fd >= 0)
         (void)close(source->fd);
+    free(source->found_path);
+}
+
+void restore_sources_done(struct restore_sources *sources)
+{
+    for (uint32_t i = 0; i < sources->count; i++)
+        restore_close_source(&sources->items[i]);
+    sources->count = 0;
+}
+
+/* Takes an opened source, and closes it if there is no room. */
+static enum err add_source(struct restore_sources *sources, struct restore_source source, struct why *why)
+{
+    if (sources->count < RESTORE_SOURCES_MAX) {
+        sources->items[sources->count++] = source;
+        return OK;
+    }
+    restore_close_source(&source);
+    return why_set(why, ERR_BAD_PARAMETER, "a restore takes at most %d sources: name only the newest backups",
+                   RESTORE_SOURCES_MAX);
+}
+
+/* ---- a folder of backups --------------------------------------------------------------------------- */
+
+static bool has_suffix(const char *name, const char *suffix)
+{
+    size_t len = strlen(name), suffix_len = strlen(suffix);
+    return len >= suffix_len && strcmp(name + len - suffix_len, suffix) == 0;
+}
+
+static bool is_backup_name(const char *name)
+{
+    return name[0] != '.' && (has_suffix(name, ".full") || has_suffix(name, ".diff"));
+}
+
+static void warn_left_out(const struct restore_sources *sources, const char *path, const char *cause)
+{
+    struct buf text = BUF_INIT;
+    buf_printf(&text, "'%s' is left out: %s", path, cause);
+    if (sources->on_warning != NULL)
+        sources->on_warning(buf_string(&text), sources->arg);
+    buf_done(&text);
+}
+
+/* Checks that a file has the beginning of at least one slot, and rewinds it. */
+static enum err check_usable(int fd, struct why *why)
+{
+    struct stat status;
+    if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))
+        return why_set(why, ERR_IO, "it is not a regular file");
+
+    struct snapshot_reader *reader = snapshot_reader_new();
+    struct snapshot_frame frame;
+    enum err err = snapshot_read(reader, fd, &frame, why);
+    if (is_damage(err) && snapshot_skip_damage(reader, fd, NULL) == OK &&
+        snapshot_reader_state(reader)->head.slot_count > 0)
+        err = OK;
+    snapshot_reader_free(reader);
+
+    if (err == OK && lseek(fd, 0, SEEK_SET) != 0)
+        return why_set(why, ERR_IO, "cannot rewind it: %s", strerror(errno));
+    return err;
+}
+
+/* Whether a source is the same file as fd, under this or another name. */
+static bool has_file(const struct restore_sources *sources, int fd)
+{
+    struct stat file, other;
+    if (fstat(fd, &file) != 0)
+        return false;
+    for (const struct restore_source *source = sources->items; source < sources->items + sources->count; source++)
+        if (source->fd >= 0 && fstat(source->fd, &other) == 0 && other.st_dev == file.st_dev &&
+            other.st_ino == file.st_ino)
+            return true;
+    return false;
+}
+
+/* Adds a backup of a folder. An unusable file does not tell its age, so only its name can show that it is an old one.
+ * *has_later: a usable file of the same kind has a later name. */
+static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_later, struct why *why)
+{
+    struct why fault = {0};
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* does not wait for the writer of a FIFO */
+    enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
+    *has_later |= err == OK;
+    if (err == OK && !has_file(sources, fd)) {
+        char *name = alloc_string(path);
+        return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
+    }
+
+    if (fd >= 0)
+        (void)close(fd);
+    if (err != OK && !*has_later)
+        return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
+                       path, fault.text);
+    if (err != OK)
+        warn_left_out(sources, path, fault.text);
+    return OK;
+}
+
+/* Adds the backups of a folder, the last name first. is_data_dir: the other files belong to a node. */
+static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
+                            bool is_data_dir, struct why *why)
+{
+    bool has_full = false, has_differential = false;
+    enum err err = OK;
+    for (size_t i = names->count; err == OK && i-- > 0;) {
+        const char *name = names->items[i];
+        char *path = path_in(dir, name);
+        if (is_backup_name(name))
+            err = add_backup(sources, path, has_suffix(name, ".full") ? &has_full : &has_differential, why);
+        else if (!is_data_dir && name[0] != '.' && !has_suffix(name, ".manifest"))
+            warn_left_out(sources, path, "its name does not end in .full or .diff");
+        free(path);
+    }
+    return err;
+}
+
+/* ---- any source ------------------------------------------------------------------------------------ */
+
+/* Adds a data directory, a folder of backups, or a directory that is both. */
+static enum err add_directory(struct restore_sources *sources, const char *dir, struct why *why)
+{
+    struct file_names names = {0};
+    bool is_data_dir = false, has_backups = false;
+    enum err err = file_list(dir, &names, why);
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        is_data_dir |= strcmp(names.items[i], "db") == 0;
+        has_backups |= is_backup_name(names.items[i]);
+    }
+
+    if (err == OK && !is_data_dir && !has_backups)
+        err = why_set(why, ERR_NOT_FOUND, "'%s' has neither the data of a node nor files named *.full or *.diff", dir);
+    if (err == OK && is_data_dir) {
+        struct restore_source source = {.name = dir, .fd = -1};
+        err = open_directory(dir, &source.store, why);
+        if (err == OK)
+            err = add_source(sources, source, why);
+    }
+    if (err == OK)
+        err = add_backups(sources, dir, &names, is_data_dir, why);
+    file_names_done(&names);
+    return err;
+}
+
+enum err restore_add_sources(struct restore_sources *sources, const char *path, struct why *why)
+{
+    struct stat status;
+    bool is_input = strcmp(path, "-") == 0;
+    if (!is_input && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
+        return add_directory(sources, path, why);
+
+    struct restore_source source = {.name = is_input ? "standard input" : path};
+    source.fd = is_input ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    return source.fd >= 0 ? add_source(sources, source, why) : system_error("read", source.name, why);
 }
 
 /* ---- the new data directory ------------------------------------------------------------------------ */

@@ -49,6 +49,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
     enum err err = snapshot_check_level(head, restore->options.feature_level, why);
     if (err != OK)
         return err;
+    restore->clusters[source - restore->options.sources] = head->cluster;
     if (restore->first_name == NULL) {
         restore->first_name = source->name;
         memcpy(plan->cluster_id, head->cluster_id, sizeof(plan->cluster_id));
@@ -122,6 +123,50 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
     members_done(&founders);
     store_value_done(&value);
     return err == OK ? take_cluster(restore, source, &head, why) : err;
+}
+
+/* Names the sources of each cluster, in one warning for each, so that the operator can separate them. */
+static void warn_of_clusters(const struct restore *restore)
+{
+    const struct restore_options *options = &restore->options;
+    bool is_named[RESTORE_SOURCES_MAX] = {false};
+    for (uint32_t first = 0; options->on_warning != NULL && first < options->sources_count; first++) {
+        const struct cluster_identity *cluster = &restore->clusters[first];
+        if (is_named[first] || cluster->began_ms == 0) /* 0: a node that has never joined a cluster */
+            continue;
+
+        struct buf text = BUF_INIT;
+        buf_printf(&text, "these sources are from the cluster %s:", cluster_identity_text(cluster).text);
+        for (uint32_t i = first; i < options->sources_count; i++) {
+            if (!cluster_identity_is_same(&restore->clusters[i], cluster))
+                continue;
+            is_named[i] = true;
+            buf_printf(&text, "\n  %s", options->sources[i].name);
+        }
+        options->on_warning(buf_string(&text), options->arg);
+        buf_done(&text);
+    }
+}
+
+/* Begins to read each source. It continues after a source of another cluster, to learn the clusters of all. */
+static enum err begin_sources(struct restore *restore, struct why *why)
+{
+    enum err ret = OK;
+    for (uint32_t i = 0; i < restore->options.sources_count; i++) {
+        const struct restore_source *source = &restore->options.sources[i];
+        struct why fault = {0};
+        enum err err = (source->store != NULL ? begin_directory : begin_file)(restore, source, &fault);
+        if (err == OK)
+            continue;
+
+        ret = blame(source, why_set(why, err, "%s", fault.text), why);
+        if (err != ERR_WRONG_IDENTITY)
+            return ret;
+    }
+
+    if (ret != OK)
+        warn_of_clusters(restore);
+    return ret;
 }
 
 /* Orders replicas for qsort: the most up-to-date log first, then the latest known_ms. */
@@ -222,12 +267,8 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
     assert(options->sources_count > 0);
     assert(options->sources_count <= RESTORE_SOURCES_MAX);
     struct restore *restore = alloc_zero(sizeof(*restore));
-    enum err err = OK;
     restore->options = *options;
-    for (uint32_t i = 0; err == OK && i < options->sources_count; i++) {
-        const struct restore_source *source = &options->sources[i];
-        err = blame(source, (source->store != NULL ? begin_directory : begin_file)(restore, source, why), why);
-    }
+    enum err err = begin_sources(restore, why);
     if (err == OK) {
         restore->replicas = alloc_array(restore->plan.slot_count, sizeof(*restore->replicas));
         restore->damaged = alloc_array(restore->plan.slot_count, sizeof(*restore->damaged));

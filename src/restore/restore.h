@@ -4,8 +4,8 @@
  * message. README.md has the rules. The sources are not changed, and files are read once from start to end, so they can
  * be pipes.
  *
- * Call restore_open_source for each source, then restore_begin, restore_plan (to show it to the user), restore_into
- * and restore_free.
+ * Call restore_add_sources for each path, then restore_begin, restore_plan (to show it to the user), restore_into,
+ * restore_free and restore_sources_done.
  *
  * The text of an error names the source. Not thread-safe. */
 #ifndef RESTORE_RESTORE_H
@@ -16,7 +16,7 @@
 #include "wire/identity.h"
 
 enum {
-    RESTORE_SOURCES_MAX = 64,
+    RESTORE_SOURCES_MAX = 512,    /* each needs a file descriptor, and a process may be limited to 1,024 */
     RESTORE_SEQ_MARGIN = 1000000, /* default of restore_target.seq_margin */
     RESTORE_INDEX_GAP = 1 << 28   /* log indexes that are skipped, so that no message id is used twice */
 };
@@ -26,11 +26,27 @@ struct restore_source {
     const char *name;    /* borrowed; for error messages and warnings */
     struct store *store; /* the opened data directory; NULL if the source is a snapshot file */
     int fd;              /* the snapshot file; -1 for a data directory */
+    /* Owned; the name, if the file was found in a folder of backups, and NULL otherwise. Of such a file, only the slots
+     * that the restore needs are read and checked. */
+    char *found_path;
 };
 
-/* Opens a snapshot, standard input ("-"), or the data directory of a stopped node. Call restore_close_source afterwards.
- * Errors: ERR_NOT_FOUND, ERR_IO  it is missing or unreadable; ERR_LOCKED  a node uses it; those of store_open */
-MUST_USE enum err restore_open_source(const char *path, struct restore_source *ret, struct why *why);
+struct restore_sources {
+    struct restore_source items[RESTORE_SOURCES_MAX];
+    uint32_t count;
+    /* Called for each file of a folder that is left out. May be NULL */
+    void (*on_warning)(const char *text, void *arg);
+    void *arg;
+};
+
+/* Opens and adds a snapshot, standard input ("-"), the data directory of a stopped node, or the files *.full and *.diff
+ * of a folder. README.md says which files of a folder are left out. path is borrowed. Call restore_sources_done
+ * afterwards, also after an error.
+ * Errors: ERR_NOT_FOUND, ERR_IO  it is missing or unreadable; ERR_LOCKED  a node uses it; those of store_open
+ *         ERR_BAD_PARAMETER      there are more than RESTORE_SOURCES_MAX
+ *         those of snapshot_read, if the last full or differential backup of a folder is unusable */
+MUST_USE enum err restore_add_sources(struct restore_sources *sources, const char *path, struct why *why);
+void restore_sources_done(struct restore_sources *sources);
 void restore_close_source(struct restore_source *source);
 
 /* ---- the plan (restore.c) --------------------------------------------------------------------------- */
@@ -46,7 +62,7 @@ struct restore_options {
     const struct msg_undo *undo; /* borrowed; what to take back. May be NULL */
     /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
     bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
-    /* Called for each damaged slot of a source. May be NULL */
+    /* Called for each damaged slot of a source, and for each cluster if there are several. May be NULL */
     void (*on_warning)(const char *text, void *arg);
     /* Called when all slots are written. An error ends the restore, which then leaves nothing. May be NULL */
     enum err (*on_report)(const struct restore_report *report, void *arg, struct why *why);

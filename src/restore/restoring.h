@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/restore: the state that restore.c and slot.c share. Not thread-safe. */
+/* Private header of src/restore: the state that its files share. Not thread-safe. */
 #ifndef RESTORE_RESTORING_H
 #define RESTORE_RESTORING_H
 
@@ -20,6 +20,7 @@ struct restore {
     struct restore_plan plan;
     struct ranges warned_slots; /* owned; the slots that are damaged in at least one source */
     const char *first_name;     /* name of the first source, which determines the plan's cluster */
+    struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
     bool has_full_backup;

@@ -26,6 +26,9 @@ struct slot_fill {
     bool needs_comparison;   /* a directory has decided, and no file has been compared with it yet */
     struct version unusable; /* the newest of the damaged sources of the slot, as far as that is known */
     struct raft_pos highest; /* the highest term and the highest index of all sources */
+    /* The position and the `since` of the last file whose rows the merge has got without damage; index 0: none. */
+    struct raft_pos intact;
+    uint64_t intact_since;
 };
 
 static struct version version_of(const struct file *file)
@@ -211,18 +214,29 @@ static enum err end_attempt(struct slot_fill *slot, struct file *file, struct sl
     return OK;
 }
 
+/* Whether a newer file, which the merge has got, has every live message of this one. So a restore reads one of the
+ * differential backups of a day. An undo also wants the messages that were deleted between them. */
+static bool is_superseded(const struct slot_fill *slot, const struct file *file)
+{
+    return slot->restore->options.undo == NULL && slot->intact.index > 0 &&
+           !pos_is_newer(version_of(file).pos, slot->intact) && file->state->head.since >= slot->intact_since;
+}
+
 static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
 {
     const struct snapshot_head *head = &file->state->head;
     struct version version = version_of(file);
     struct slot_attempt attempt = {0};
     assert(head->slot == slot->slot);
-    bool is_wanted =
-        msg_merge_needs_source(slot->merge) || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
+    uint64_t since = head->since; /* read_frames moves the head to the next slot */
+    bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
+    bool is_wanted = may_supply || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
     note_highest(slot, version.pos);
     enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
     if (err == OK && is_wanted)
         msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
+    if (err == OK && !is_wanted && file->source->found_path != NULL)
+        snapshot_skip_rows(file->reader, file->source->fd);
     if (err == OK)
         err = read_frames(slot, file, is_wanted, &attempt, why);
     if (err != OK)
@@ -237,6 +251,10 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     bool is_intact = attempt.is_whole && !attempt.has_wrong_rows;
     if (!is_intact && !is_repeated)
         warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
+    if (is_wanted && is_intact) {
+        slot->intact = version.pos;
+        slot->intact_since = since;
+    }
     bool has_counted = is_intact || (can_decide && !attempt.has_wrong_rows);
     assert(is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
     if (has_counted) {

@@ -24,7 +24,8 @@ enum {
     BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(SNAPSHOT_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
     BEGIN_MAX_BYTES = 512, /* of a whole BEGIN frame */
     COMPRESSION_LEVEL = 1,
-    READ_BYTES = 128 * 1024
+    READ_BYTES = 128 * 1024,
+    SHORT_READ_BYTES = 2 * BEGIN_MAX_BYTES /* enough for an END frame and the next BEGIN frame */
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
@@ -174,6 +175,7 @@ struct snapshot_reader {
     struct snapshot_state state;
     bool is_in_slot;   /* a BEGIN frame has no END yet */
     bool is_skipping;  /* snapshot_skip_damage is looking for a BEGIN frame */
+    bool has_jumped;   /* snapshot_skip_rows has moved the file to an END frame, which is not read yet */
     uint64_t checksum; /* of the last frame */
     struct buf input;  /* owned */
     size_t accepted;   /* bytes at the start of input that snapshot_next has returned */
@@ -355,8 +357,12 @@ static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why
 /* Reads more input. *ret_is_end: the file has no more. */
 static enum err read_input(struct snapshot_reader *reader, int fd, bool *ret_is_end, struct why *why)
 {
-    ssize_t len = read(fd, extend_input(reader, READ_BYTES), READ_BYTES);
-    reader->input.len -= READ_BYTES - (size_t)MAX(len, 0);
+    /* After a jump, the rows of the next slot are probably not needed either. */
+    size_t wanted = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
+    reader->has_jumped = false;
+
+    ssize_t len = read(fd, extend_input(reader, wanted), wanted);
+    reader->input.len -= wanted - (size_t)MAX(len, 0);
     *ret_is_end = len == 0;
     return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
@@ -373,6 +379,44 @@ enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_f
             break;
     }
     return err;
+}
+
+/* Follows the headers of the ROWS frames from *offset on. If an END frame follows them, sets *offset to its start and
+ * *ret_checksum to the checksum of the frame before it, and returns true. */
+static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
+{
+    uint8_t bytes[CHECKSUM_BYTES + HEADER_BYTES];
+    while (pread(fd, bytes, sizeof(bytes), *offset - CHECKSUM_BYTES) == (ssize_t)sizeof(bytes)) {
+        struct reader in = reader_of(bytes_of(bytes, sizeof(bytes)));
+        *ret_checksum = reader_le64(&in);
+        bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
+        uint8_t kind = reader_u8(&in);
+        uint32_t body_len = reader_le32(&in);
+
+        if (!has_mark || kind != SNAPSHOT_ROWS || body_len > BODY_MAX_BYTES)
+            return has_mark && kind == SNAPSHOT_END;
+        *offset += HEADER_BYTES + (off_t)body_len + CHECKSUM_BYTES;
+    }
+    return false;
+}
+
+void snapshot_skip_rows(struct snapshot_reader *reader, int fd)
+{
+    assert(reader->is_in_slot);
+    off_t read_to = lseek(fd, 0, SEEK_CUR);
+    if (read_to < 0)
+        return;
+
+    /* A jump saves nothing if the input has the whole slot already. */
+    off_t start = read_to - (off_t)(reader->input.len - reader->accepted), end = start;
+    uint64_t checksum = 0;
+    if (!find_end_frame(fd, &end, &checksum) || end < read_to || lseek(fd, end, SEEK_SET) != end)
+        return;
+
+    snapshot_discard(reader);
+    reader->checksum = checksum;
+    reader->state.bytes += (uint64_t)(end - start);
+    reader->has_jumped = true;
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one. */

@@ -90,6 +90,10 @@ MUST_USE enum err snapshot_read(struct snapshot_reader *reader, int fd, struct s
  * slots before it then count as done. If there is none, all slots do, unless no BEGIN frame was ever accepted.
  * Errors: ERR_IO */
 MUST_USE enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why *why);
+/* After a BEGIN frame from snapshot_read: moves past the ROWS frames of this slot, and reads only their headers. So it
+ * does not notice damage inside their bodies. It does nothing if fd is a pipe, or if the headers lead to no END frame;
+ * snapshot_read then reads these frames, and reports any damage. */
+void snapshot_skip_rows(struct snapshot_reader *reader, int fd);
 /* Decompresses a ROWS frame. *ret is valid until the next call. Errors: ERR_CORRUPT */
 MUST_USE enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_frame *frame, struct bytes *ret,
                                 struct why *why);

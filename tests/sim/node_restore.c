@@ -279,7 +279,8 @@ enum step verb_restore(struct world *world, const struct words *words)
             return STEP_UNKNOWN;
     for (size_t i = 0; i < ids_count; i++)
         if (copy_open(world_machine(world, ids[i]), &copies[copies_count]))
-            sources[count++] = (struct restore_source){"a disk", copies[copies_count++].store, -1};
+            sources[count++] =
+                (struct restore_source){.name = "a disk", .store = copies[copies_count++].store, .fd = -1};
     for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
         sources[count++] = memrestore_file("a snapshot", buf_bytes(&snapshots->items[i].bytes));
     if (count > 0)

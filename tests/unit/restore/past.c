@@ -294,9 +294,10 @@ enum err past_restore(const struct past *past, const struct source *const *sourc
     target.cluster.id[0] = (uint8_t)(past->cluster.id[0] + 1);
     for (uint32_t i = 0; i < count; i++) {
         snprintf(names[i], sizeof(names[i]), "source %u", i + 1);
-        opened[i] = sources[i]->kind == DIRECTORY
-                        ? (struct restore_source){names[i], memrestore_open(sources[i]->disk, "test", 1, SLOTS), -1}
-                        : memrestore_file(names[i], buf_bytes(&sources[i]->bytes));
+        opened[i] =
+            sources[i]->kind == DIRECTORY
+                ? (struct restore_source){names[i], memrestore_open(sources[i]->disk, "test", 1, SLOTS), .fd = -1}
+                : memrestore_file(names[i], buf_bytes(&sources[i]->bytes));
     }
     enum err err = memrestore_run(opened, count, &target, undo, ret);
     for (uint32_t i = 0; i < count; i++)

@@ -12,7 +12,7 @@
 
 enum { SLOTS = 3, ENTRIES_MAX = 2000, STEP_MS = 100, MARGIN = 1000 };
 
-unit_suite suite_cases, suite_model, suite_undo;
+unit_suite suite_cases, suite_folder, suite_model, suite_undo;
 
 #define ck_assert_ok(expr)                                                                                             \
     do {                                                                                                               \
