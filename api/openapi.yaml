@@ -1999,11 +1999,16 @@ paths:
         in: query
         description: >-
           Returns nothing, and records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`. The value
-          is the `identity` of the cluster in that backup (409 for another one). Other parameters are ignored.
+          is the `identity` of the cluster in that backup (409 for another one). `slot` and `since` are ignored.
           `lethectl backup --file` and `lethectl backup record` send this.
         schema:
           type: string
           maxLength: 16
+      - name: full
+        in: query
+        description: The saved backup is a full one, so it also counts for `last_full_backup`. Needs `saved`.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/pretty'
       responses:
         '204':
@@ -4571,6 +4576,21 @@ components:
           - object
           - 'null'
           description: The last complete backup, full or differential. null if there was none since the cluster began or was restored.
+          properties:
+            ended_at:
+              type: integer
+              format: int64
+            age_ms:
+              type: integer
+              format: int64
+          required:
+          - ended_at
+          - age_ms
+        last_full_backup:
+          type:
+          - object
+          - 'null'
+          description: The last full backup. null if there was none since the cluster began or was restored.
           properties:
             ended_at:
               type: integer

@@ -234,13 +234,21 @@ groups:
           description: "It is repaired from other replicas, if they have it. This alert ends when the alarm is cleared."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedatadamaged
       - alert: LetheBackupOld
-        expr: time() - max by (job, cluster) (lethe_last_backup_timestamp_seconds) > 25 * 3600
+        expr: time() - max by (job, cluster) (lethe_last_backup_timestamp_seconds) > 3600
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ if gt $value 1e9 }}The cluster has never been backed up{{ else }}The last complete backup ended {{ $value | humanizeDuration }} ago{{ end }}"
           description: "A restore would lose all later messages, and undo all later deletes."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+      - alert: LetheFullBackupOld
+        expr: time() - max by (job, cluster) (lethe_last_full_backup_timestamp_seconds) > 25 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ if gt $value 1e9 }}The cluster has never had a full backup{{ else }}The last full backup ended {{ $value | humanizeDuration }} ago{{ end }}"
+          description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullbackupold
       - alert: LetheSnapshotOld
         expr: time() - lethe_rocksdb_oldest_snapshot_timestamp_seconds > 7200
         for: 5m

@@ -173,7 +173,7 @@ const struct route routes[] = {
     {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait_for wait"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
-    {"GET", "/v1/admin/snapshot", "snapshot", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW}, .parameters = "since slot saved"},
+    {"GET", "/v1/admin/snapshot", "snapshot", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW}, .parameters = "since slot saved full"},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON, SENDS,
      .takes = TAKES_JSON, WUKONG},

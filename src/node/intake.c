@@ -94,7 +94,8 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
         if (err != OK)
             return err;
         time_receive(node, from, &clock);
-        last_backup_hear(node, clock.last_backup_ms);
+        last_backup_hear(node, NODE_BACKUP_ANY, clock.last_backup_ms);
+        last_backup_hear(node, NODE_BACKUP_FULL, clock.last_full_backup_ms);
         return OK;
     }
     const struct wire_digest *digests;

@@ -86,6 +86,8 @@
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
     X(last_backup_s, "last_backup_timestamp_seconds", \
       "Time at which the last complete backup of the cluster ended, in seconds since 1970; 0: there was none.") \
+    X(last_full_backup_s, "last_full_backup_timestamp_seconds", \
+      "Time at which the last full backup of the cluster ended, in seconds since 1970; 0: there was none.") \
     X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.")
 
 /* Gauges that are copied from the fields of the same name in struct store_stats. */

@@ -666,7 +666,8 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
 #define X(field, ...) histogram_copy(&node->stats.field, &ret->field);
     NODE_HISTOGRAMS(X)
 #undef X
-    ret->last_backup_s = node_last_backup_ms(node) / 1000;
+    ret->last_backup_s = node_last_backup_ms(node, NODE_BACKUP_ANY) / 1000;
+    ret->last_full_backup_s = node_last_backup_ms(node, NODE_BACKUP_FULL) / 1000;
     metrics_queues(node, ret);
     metrics_store(node, ret);
 }

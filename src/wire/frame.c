@@ -102,6 +102,7 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->wall_ms);
     buf_put_le64(body, clock->trusted_ms);
     buf_put_le64(body, clock->last_backup_ms);
+    buf_put_le64(body, clock->last_full_backup_ms);
 }
 
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
@@ -112,8 +113,9 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->wall_ms = reader_le64(&reader);
     ret->trusted_ms = reader_le64(&reader);
     ret->last_backup_ms = reader_le64(&reader);
+    ret->last_full_backup_ms = reader_le64(&reader);
     if (!reader_is_done(&reader))
-        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 40", body.len);
+        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 48", body.len);
     return OK;
 }
 

@@ -63,7 +63,9 @@ struct frame_clock {
     /* The sender's trusted time: the latest cluster time at which, as far as the sender knows, a node was allowed to
      * expire data; 0: none. See node/time/cluster_time.c. */
     uint64_t trusted_ms;
-    uint64_t last_backup_ms; /* see node/time/last_backup.c; 0: the sender knows of no backup */
+    /* When the last backup of any kind ended, and the last full one; 0: the sender knows of none. See
+     * node/time/last_backup.c. */
+    uint64_t last_backup_ms, last_full_backup_ms;
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);

@@ -31,7 +31,7 @@ json_t *manifest_new(const struct snapshot_state *state, json_t *indexes)
                         {"log_indexes", json_incref(indexes)});
 }
 
-static bool is_full(const json_t *manifest)
+bool manifest_is_full(const json_t *manifest)
 {
     return strcmp(jtree_get_text(manifest, "kind", ""), "full") == 0;
 }
@@ -45,7 +45,7 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
     client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_id", "")), &out);
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "identity", ""),
-               is_full(manifest) ? "complete" : "together with its full backup, complete");
+               manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
     ctl_print_time(jtree_get_u64(manifest, "began_at", 0), &out);
     buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slots", 0), "slot").text,
                client_plural(jtree_get_u64(manifest, "channels", 0), "channel").text,
@@ -145,7 +145,7 @@ int manifest_read(const char *path, json_t **ret)
 int manifest_read_full(const char *path, json_t **ret)
 {
     int code = manifest_read(path, ret);
-    if (code == CTL_OK && !is_full(*ret))
+    if (code == CTL_OK && !manifest_is_full(*ret))
         return ctl_fail(CTL_REFUSED, "'%s' is differential: --since needs a full backup or its manifest", path);
     return code;
 }

@@ -12,6 +12,7 @@ const char *backup_kind(const struct snapshot_head *head); /* "full" or "differe
 
 /* state: of a reader that has accepted a whole backup. indexes: borrowed. The caller owns the result. */
 json_t *manifest_new(const struct snapshot_state *state, json_t *indexes);
+bool manifest_is_full(const json_t *manifest);
 int manifest_show(const struct ctl *ctl, const json_t *manifest);
 int manifest_write(const json_t *manifest, const char *path); /* path may be "-" */
 /* Reads the manifest of a backup from its own file, or from that backup. The caller owns *ret, also after an error. */

@@ -193,25 +193,69 @@ static int fetch_slot(struct download *download)
     return download->code;
 }
 
-/* Refuses to overwrite a snapshot of another cluster, or one of the other kind. After a restore the cluster has a new
- * identity, and a scheduled command would otherwise overwrite the last differential backup of the old cluster. */
-static int check_replaced(const struct download *download, const char *path)
+static bool is_regular_file(const char *path)
 {
     struct stat status;
-    if (stat(path, &status) != 0 || !S_ISREG(status.st_mode))
+    return path != NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode);
+}
+
+/* Reads the head of the backup that a new file at path would replace. ret->slot_count is 0 if there is none. */
+static int read_replaced(const char *path, struct snapshot_head *ret)
+{
+    *ret = (struct snapshot_head){0};
+    if (!is_regular_file(path))
         return CTL_OK;
-    int fd = open(path, O_RDONLY | O_CLOEXEC), code = CTL_OK;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+
     struct snapshot_reader *reader = snapshot_reader_new();
-    const struct snapshot_head *head = &snapshot_reader_state(reader)->head;
     struct snapshot_frame frame;
-    if (snapshot_read(reader, fd, &frame, NULL) == OK &&
-        (head->is_differential != (download->base != NULL) || !is_of_cluster(head, download->identity)))
-        code = ctl_fail(CTL_REFUSED, "'%s' is a %s backup of %s cluster, and a restore may need it: name another file",
-                        path, backup_kind(head), is_of_cluster(head, download->identity) ? "this" : "another");
+    if (snapshot_read(reader, fd, &frame, NULL) == OK)
+        *ret = snapshot_reader_state(reader)->head;
     snapshot_reader_free(reader);
     close(fd);
+    return CTL_OK;
+}
+
+/* Refuses to overwrite a snapshot of another cluster, or one of the other kind. After a restore the cluster has a new
+ * identity, and a scheduled command would otherwise overwrite the last differential backup of the old cluster.
+ * *ret_known_ms is the time of the snapshot at path; 0: there is none. */
+static int check_replaced(const struct download *download, const char *path, uint64_t *ret_known_ms)
+{
+    struct snapshot_head head;
+    int code = read_replaced(path, &head);
+    *ret_known_ms = head.known_ms;
+    if (code != CTL_OK || head.slot_count == 0)
+        return code;
+
+    bool is_ours = is_of_cluster(&head, download->identity);
+    if (is_ours && head.is_differential == (download->base != NULL))
+        return CTL_OK;
+    return ctl_fail(CTL_REFUSED, "'%s' is a %s backup of %s cluster, and a restore may need it: name another file",
+                    path, backup_kind(&head), is_ours ? "this" : "another");
+}
+
+/* Refuses to overwrite a newer backup that another run has written to path during this one. old_ms is the time of the
+ * file that was there at the start. That file may be replaced even if a wrong clock has dated it in the future. */
+static int check_not_overtaken(const struct download *download, const char *path, uint64_t old_ms)
+{
+    uint64_t known_ms;
+    int code = check_replaced(download, path, &known_ms);
+    if (code == CTL_OK && known_ms != old_ms && known_ms > download->state->began_ms)
+        return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
+                        path);
+    return code;
+}
+
+/* Refuses to overwrite a backup with a manifest. */
+static int check_manifest_path(const char *path)
+{
+    struct snapshot_head head;
+    int code = read_replaced(path, &head);
+    if (code == CTL_OK && head.slot_count > 0)
+        return ctl_fail(CTL_REFUSED, "'%s' is a %s backup, and a restore may need it: give --manifest another file",
+                        path, backup_kind(&head));
     return code;
 }
 
@@ -228,22 +272,20 @@ static int fetch_all(struct download *download)
 static int fetch_to_file(struct download *download, const char *path)
 {
     struct why why = {0};
-    int code = check_replaced(download, path);
+    uint64_t old_ms;
+    int code = check_replaced(download, path, &old_ms);
     if (code != CTL_OK)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
+
     code = fetch_all(download);
+    if (code == CTL_OK)
+        code = check_not_overtaken(download, path, old_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     file_output_abort(&download->output);
     return code;
-}
-
-static bool is_regular_file(const char *path)
-{
-    struct stat status;
-    return path != NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode);
 }
 
 /* Writes the backup, and then its manifest, so that no differential backup continues one that is incomplete. */
@@ -254,7 +296,8 @@ static int write_files(struct download *download)
     if (code != CTL_OK)
         return code;
     json_t *manifest = manifest_new(download->state, download->indexes);
-    if (flags->manifest != NULL)
+    code = check_manifest_path(flags->manifest); /* it may be another name of the new backup */
+    if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
     /* A device or a pipe may be standard output, where the summary would corrupt the data. */
     bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
@@ -300,10 +343,10 @@ static void connect_to_all(struct download *download, const json_t *nodes)
 }
 
 /* Tells the cluster that a backup with this identity is saved. Prints a failure, and then returns failure_code. */
-static int record_backup(struct client *client, const char *identity, int failure_code)
+static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
 {
-    char path[64];
-    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s", identity);
+    char path[96];
+    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s&full=%s", identity, is_full ? "true" : "false");
     const struct client_request request = {.method = CLIENT_GET, .path = path, .accept = "*/*", .may_repeat = true};
     struct client_reply reply;
     struct why why = {0};
@@ -328,7 +371,7 @@ static void record_if_saved(const struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
-        record_backup(download->client, download->identity, CTL_OK);
+        record_backup(download->client, download->identity, download->base == NULL, CTL_OK);
     else if (!flags->is_quiet)
         ctl_fail(CTL_OK, "when this backup is saved, tell the cluster with 'lethectl backup record'");
 }
@@ -341,7 +384,7 @@ static int check_flags(const struct ctl_flags *flags)
         return ctl_fail(CTL_USAGE, "only a full backup has a manifest: give --manifest or --since, not both");
     if (flags->manifest != NULL && strcmp(flags->manifest, flags->file == NULL ? "-" : flags->file) == 0)
         return ctl_fail(CTL_USAGE, "the backup and its manifest need different files");
-    return CTL_OK;
+    return check_manifest_path(flags->manifest);
 }
 
 static int run_download(struct ctl *ctl, const json_t *base, const json_t *cluster)
@@ -385,7 +428,8 @@ int ctl_run_backup_record(struct ctl *ctl)
     json_t *manifest = NULL;
     int code = manifest_read(ctl->words[0], &manifest);
     if (code == CTL_OK)
-        code = record_backup(ctl->client, jtree_get_text(manifest, "identity", ""), CTL_REFUSED);
+        code = record_backup(ctl->client, jtree_get_text(manifest, "identity", ""), manifest_is_full(manifest),
+                             CTL_REFUSED);
     json_decref(manifest);
     return code;
 }

@@ -157,18 +157,29 @@ static void print_lag(const struct replica_totals *totals, struct buf *out)
     buf_append_string(out, "\n");
 }
 
+static void print_age(const json_t *backup, struct buf *out)
+{
+    char time[CLOCK_TEXT_SIZE];
+    clock_format(jtree_get_u64(backup, "ended_at", 0), time);
+    ctl_print_duration(jtree_get_u64(backup, "age_ms", 0), out);
+    buf_printf(out, " ago, at %s\n", time);
+}
+
 static void print_backup(const json_t *cluster, struct buf *out)
 {
-    const json_t *backup = json_object_get(cluster, "last_backup");
-    char time[CLOCK_TEXT_SIZE];
-    if (!json_is_object(backup)) {
+    const json_t *any = json_object_get(cluster, "last_backup"), *full = json_object_get(cluster, "last_full_backup");
+    if (!json_is_object(any)) {
         buf_append_string(out, "backup    never: run 'lethectl backup'\n");
         return;
     }
-    clock_format(jtree_get_u64(backup, "ended_at", 0), time);
     buf_append_string(out, "backup    ");
-    ctl_print_duration(jtree_get_u64(backup, "age_ms", 0), out);
-    buf_printf(out, " ago, at %s\n", time);
+    print_age(any, out);
+
+    buf_append_string(out, "          last full backup ");
+    if (json_is_object(full))
+        print_age(full, out);
+    else
+        buf_append_string(out, "never: run 'lethectl backup' without --since\n");
 }
 
 /* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
@@ -363,6 +374,7 @@ static json_t *overview_json(const struct overview *overview)
                         {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
                         {"copies", member_or_null(overview->cluster, "copies")},
                         {"last_backup", member_or_null(overview->cluster, "last_backup")},
+                        {"last_full_backup", member_or_null(overview->cluster, "last_full_backup")},
                         {"alarms", member_or_null(overview->alarms, "alarms")},
                         {"overdue", member_or_null(overview->alarms, "overdue")},
                         {"jobs", member_or_null(overview->jobs, "jobs")});

@@ -51,9 +51,9 @@ static json_t *peers_json(const struct node_cluster *cluster)
 }
 
 /* Has the age too, so that clients do not depend on their own clocks. */
-static json_t *last_backup_json(const struct node *node)
+static json_t *last_backup_json(const struct node *node, enum node_backup_kind kind)
 {
-    uint64_t ended_ms = node_last_backup_ms(node), now_ms = node_time_ms(node);
+    uint64_t ended_ms = node_last_backup_ms(node, kind), now_ms = node_time_ms(node);
     if (ended_ms == 0)
         return json_null();
     return JTREE_OBJECT({"ended_at", jtree_u64(ended_ms)}, {"age_ms", jtree_u64(now_ms - MIN(ended_ms, now_ms))});
@@ -69,9 +69,10 @@ static json_t *cluster_json(struct request *req, const struct node_cluster *clus
                         {"identity", jtree_nonempty(cluster->identity)},
                         {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
                         {"copies", JTREE_OBJECT({"up", jtree_u64(copies.up)}, {"wanted", jtree_u64(copies.wanted)})},
-                        {"last_backup", last_backup_json(http_node(req->http))}, {"slots", slots},
-                        {"feature_level", jtree_u64(cluster->feature_level)}, {"served_by", jtree_u64(cluster->self)},
-                        {"version", jtree_text(LETHE_VERSION)});
+                        {"last_backup", last_backup_json(http_node(req->http), NODE_BACKUP_ANY)},
+                        {"last_full_backup", last_backup_json(http_node(req->http), NODE_BACKUP_FULL)},
+                        {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
+                        {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)});
 }
 
 static json_t *report_json(const struct node_report *report)

@@ -4,15 +4,25 @@
 #include "http/cluster/handlers.h"
 #include "http/request/reply.h"
 
-static void reply_when_stored(struct request *req)
+static void reply_when_stored(struct request *req, enum node_backup_kind kind, void (*again)(struct request *req))
 {
-    if (node_last_backup_ms(http_node(req->http)) >= req->number) {
+    if (node_last_backup_ms(http_node(req->http), kind) >= req->number) {
         reply_send(req, 204, MEDIA_NONE);
-    } else if (!request_wait_seen(req, reply_when_stored)) {
+    } else if (!request_wait_seen(req, again)) {
         struct why why;
         why_set(&why, ERR_BUSY, "the time of the backup is not stored yet: retry");
         reply_problem(req, why.err, &why);
     }
+}
+
+static void await_any(struct request *req)
+{
+    reply_when_stored(req, NODE_BACKUP_ANY, await_any);
+}
+
+static void await_full(struct request *req)
+{
+    reply_when_stored(req, NODE_BACKUP_FULL, await_full);
 }
 
 static enum err check_identity(struct request *req, struct why *why)
@@ -35,10 +45,15 @@ static enum err check_identity(struct request *req, struct why *why)
 void backup_saved_run(struct request *req)
 {
     struct why why = {.err = OK};
-    if (check_identity(req, &why) != OK) {
+    bool is_full = false;
+    if (query_bool(&req->query, "full", &is_full, &why) != OK || check_identity(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
     }
-    req->number = node_record_backup(http_node(req->http));
-    reply_when_stored(req);
+
+    req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
+    if (is_full)
+        await_full(req);
+    else
+        await_any(req);
 }

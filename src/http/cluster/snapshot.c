@@ -155,6 +155,8 @@ void snapshot_run(struct request *req)
         backup_saved_run(req);
         return;
     }
+    if (err == OK && query_has(&req->query, "full"))
+        err = why_set(&why, ERR_BAD_PARAMETER, "'full' needs 'saved'");
     if (err == OK)
         err = query_number(&req->query, "since", 0, INT64_MAX, &stream->head.since, &why);
     if (err == OK && stream->head.is_differential && !has_slot)

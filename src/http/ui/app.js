@@ -277,7 +277,8 @@ function drawCharts() {
 
 // ---- overview -------------------------------------------------------------------------------------------------------
 const LAG_WORTH_SHOWING = 1000;
-const BACKUP_OLD_MS = 25 * 3600000; // as in the alert LetheBackupOld
+const BACKUP_OLD_MS = 3600000; // as in the alert LetheBackupOld
+const FULL_BACKUP_OLD_MS = 25 * 3600000; // as in the alert LetheFullBackupOld
 // By the class of a slot's tile.
 const SLOT_STATES = {
   ok: "all replicas up to date",
@@ -386,8 +387,10 @@ async function updateTotals() {
   drawOverview();
 }
 
-function backupFact(backup) {
+function backupFact(backup, full) {
   if (!backup) return ["never", "backed up", true];
+  if (!full) return ["never", "backed up in full", true];
+  if (full.age_ms > FULL_BACKUP_OLD_MS) return [ago(full.age_ms), "since the last full backup", true];
   return [ago(backup.age_ms), "since the last backup", backup.age_ms > BACKUP_OLD_MS];
 }
 
@@ -401,7 +404,7 @@ function drawOverview() {
     share(slots.with_leader, slots.total, "slots with a leader"),
     share(found.current, found.total, knowsAll ? "replicas up to date" : "replicas known to be up to date"),
     share(copies.up, copies.wanted, "copies up in " + (copies.up < copies.wanted ? "the weakest slot" : "every slot")),
-    backupFact(backup),
+    backupFact(backup, state.cluster.last_full_backup),
   ]));
   fill("totals", facts([
     ...(state.totals || [["–", "messages"]]),

@@ -93,7 +93,8 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
 {
     bool asks = answered_ms == 0 || !is_heard(node, peer, TIME_FRESH_MS);
     struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
-                                .last_backup_ms = node_last_backup_ms(node),
+                                .last_backup_ms = node_last_backup_ms(node, NODE_BACKUP_ANY),
+                                .last_full_backup_ms = node_last_backup_ms(node, NODE_BACKUP_FULL),
                                 .answered_ms = answered_ms,
                                 .wall_ms = node->world.wall_ms(node->world.arg),
                                 .trusted_ms = node->time->trusted_ms};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers when the last complete backup ended. Only the client knows that it has saved all slots, so it tells any
- * node. Each node stores the latest time that it knows, and sends it to all members with its clock (cluster_time.c).
+/* Remembers when the last complete backup ended, and when the last full one did. Only the client knows that it has
+ * saved all slots, so it tells any node. Each node stores the latest times that it knows, and sends them to all members
+ * with its clock (cluster_time.c).
  *
  * The time is in no Raft log. So every node has it, whichever slots it holds, and also without a majority. A restore
  * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older.
@@ -17,13 +18,18 @@
 
 enum { FUTURE_MS = 60000 }; /* more than the cluster times of two nodes differ */
 
-/* All times are cluster times; 0: none. */
-struct last_backup {
-    struct node *node;
+/* The end of the last backup of one kind. All times are cluster times; 0: none. */
+struct backup_time {
     atomic_uint_fast64_t told_ms;   /* from a client, and not taken by the loop yet. Thread: any */
     atomic_uint_fast64_t stored_ms; /* is on the disk. Thread: any */
     uint64_t known_ms;              /* the latest one, stored or not */
-    uint64_t storing_ms;            /* what `task` writes; 0: the task is not in use */
+    uint64_t storing_ms;            /* what the task writes */
+};
+
+struct last_backup {
+    struct node *node;
+    struct backup_time times[NODE_BACKUP_KINDS];
+    bool is_storing; /* `task` is in use */
     struct disk_task task;
 };
 
@@ -32,32 +38,36 @@ static uint64_t unless_future(const struct node *node, uint64_t time_ms)
     return time_ms > node_time_ms(node) + FUTURE_MS ? 0 : time_ms;
 }
 
-uint64_t node_last_backup_ms(const struct node *node)
+uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind)
 {
-    return unless_future(node, atomic_load(&node->last_backup->stored_ms));
+    return unless_future(node, atomic_load(&node->last_backup->times[kind].stored_ms));
 }
 
-uint64_t node_record_backup(struct node *node)
+uint64_t node_record_backup(struct node *node, enum node_backup_kind kind)
 {
     uint64_t now_ms = node_time_ms(node);
-    atomic_store(&node->last_backup->told_ms, now_ms);
+    atomic_store(&node->last_backup->times[NODE_BACKUP_ANY].told_ms, now_ms);
+    if (kind == NODE_BACKUP_FULL)
+        atomic_store(&node->last_backup->times[NODE_BACKUP_FULL].told_ms, now_ms);
     node->world.wake(node->world.arg);
     return now_ms;
 }
 
-void last_backup_hear(struct node *node, uint64_t ended_ms)
+void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t ended_ms)
 {
-    struct last_backup *backup = node->last_backup;
+    struct backup_time *time = &node->last_backup->times[kind];
     bool is_in_cluster = atomic_load(&node->history) != 0;
-    if (is_in_cluster && unless_future(node, ended_ms) > unless_future(node, backup->known_ms))
-        backup->known_ms = ended_ms;
+    if (is_in_cluster && unless_future(node, ended_ms) > unless_future(node, time->known_ms))
+        time->known_ms = ended_ms;
 }
 
 static enum err store_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     (void)why;
+    const struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
     struct buf value = BUF_INIT;
-    buf_put_le64(&value, CONTAINER_OF(task, struct last_backup, task)->storing_ms);
+    for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
+        buf_put_le64(&value, backup->times[kind].storing_ms);
     store_put_slot_value(batch, 0, STORE_SLOT_LAST_BACKUP, buf_bytes(&value));
     buf_done(&value);
     return OK;
@@ -66,24 +76,33 @@ static enum err store_run(struct disk_task *task, struct store_batch *batch, str
 static void store_done(struct disk_task *task)
 {
     struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
-    atomic_store(&backup->stored_ms, backup->storing_ms);
-    backup->storing_ms = 0;
+    for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
+        atomic_store(&backup->times[kind].stored_ms, backup->times[kind].storing_ms);
+    backup->is_storing = false;
     time_exchange_soon(backup->node);
 }
 
 static void store_forget(struct disk_task *task)
 {
-    CONTAINER_OF(task, struct last_backup, task)->storing_ms = 0;
+    CONTAINER_OF(task, struct last_backup, task)->is_storing = false;
 }
 
 void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
-    if (atomic_load_explicit(&backup->told_ms, memory_order_relaxed) != 0)
-        last_backup_hear(node, atomic_exchange(&backup->told_ms, 0));
-    if (backup->storing_ms != 0 || backup->known_ms == atomic_load(&backup->stored_ms))
+    bool has_changed = false;
+    for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
+        struct backup_time *time = &backup->times[kind];
+        if (atomic_load_explicit(&time->told_ms, memory_order_relaxed) != 0)
+            last_backup_hear(node, kind, atomic_exchange(&time->told_ms, 0));
+        has_changed |= time->known_ms != atomic_load(&time->stored_ms);
+    }
+    if (backup->is_storing || !has_changed)
         return;
-    backup->storing_ms = backup->known_ms;
+
+    for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
+        backup->times[kind].storing_ms = backup->times[kind].known_ms;
+    backup->is_storing = true;
     backup->task = (struct disk_task){.run = store_run, .done = store_done, .forget = store_forget};
     disk_add_task(node, NODE_DISK_WRITE, &backup->task);
     disk_want_sync(node);
@@ -109,8 +128,10 @@ enum err last_backup_boot(struct node *node, struct why *why)
     enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
     if (err == OK) {
         struct reader reader = reader_of(bytes);
-        backup->known_ms = reader_le64(&reader);
-        atomic_store(&backup->stored_ms, backup->known_ms);
+        for (struct backup_time *time = backup->times; time < backup->times + NODE_BACKUP_KINDS; time++) {
+            time->known_ms = reader_le64(&reader);
+            atomic_store(&time->stored_ms, time->known_ms);
+        }
     }
     store_value_done(&value);
     /* A damaged row is no reason not to start: the other nodes or the next backup replace it. */

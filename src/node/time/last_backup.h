@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* When the last complete backup of the cluster ended. operations.h has the functions for other modules. Private to the
- * module. Thread: loop. */
+/* When the last backup and the last full backup of the cluster ended. operations.h has the functions for other
+ * modules. Private to the module. Thread: loop. */
 #ifndef NODE_LAST_BACKUP_H
 #define NODE_LAST_BACKUP_H
 
@@ -8,10 +8,10 @@
 
 void last_backup_new(struct node *node);
 void last_backup_free(struct node *node); /* the disk jobs must be freed first */
-/* Reads the stored time. Errors: ERR_DISK_FAILED */
+/* Reads the stored times. Errors: ERR_DISK_FAILED */
 MUST_USE enum err last_backup_boot(struct node *node, struct why *why);
 /* Takes the time that another member knows; 0: none. */
-void last_backup_hear(struct node *node, uint64_t ended_ms);
+void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t ended_ms);
 /* Stores a new time, if there is one. */
 void last_backup_turn(struct node *node);
 

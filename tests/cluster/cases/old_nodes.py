@@ -82,11 +82,14 @@ def last_backup_is_known(context, cluster):
     )
     first.ask("GET", "/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
     expect(status(first)["last_backup"] is None, "a backup counts that has failed, or is of another cluster")
+    expect(status(first)["last_full_backup"] is None, "the restored cluster counts a full backup of the old one")
     path = back_up(context, [first])
-    ended_at = status(first)["last_backup"]["ended_at"]
+    ended_at = status(first)["last_full_backup"]["ended_at"]
     for node in cluster.nodes:
         wait_until(
-            lambda node=node: cluster.metric(node, "last_backup_timestamp_seconds") == ended_at // 1000,
+            lambda node=node: cluster.metric(node, "last_backup_timestamp_seconds")
+            == cluster.metric(node, "last_full_backup_timestamp_seconds")
+            == ended_at // 1000,
             PATIENCE,
             "each node knows the backup",
         )

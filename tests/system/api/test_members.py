@@ -100,6 +100,11 @@ def test_a_client_reports_its_backup(daemon):
     backup = client.get("/v1/cluster", expect=200).json["last_backup"]
     check(backup["ended_at"] > 0 and backup["age_ms"] < 600_000, backup)
 
+    equal(client.get("/v1/cluster", expect=200).json["last_full_backup"], None)
+    client.get("/v1/admin/snapshot?full=true", expect=400)
+    client.get(f"/v1/admin/snapshot?saved={identity}&full=true", expect=204)
+    check(client.get("/v1/cluster", expect=200).json["last_full_backup"]["ended_at"] >= backup["ended_at"], backup)
+
 
 def test_snapshot(daemon):
     client = Client(daemon)

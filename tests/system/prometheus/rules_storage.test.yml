@@ -315,7 +315,17 @@ tests:
     input_series:
       - series: 'lethe_last_backup_timestamp_seconds{job="lethe",instance="a"}'
         values: '-1800000000x70'
+      - series: 'lethe_last_full_backup_timestamp_seconds{job="lethe",instance="a"}'
+        values: '-1800000000x70'
     alert_rule_test:
+      - eval_time: 65m
+        alertname: LetheFullBackupOld
+        exp_alerts:
+          - exp_labels: {job: lethe, severity: warning}
+            exp_annotations:
+              summary: "The cluster has never had a full backup"
+              description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullbackupold
       - eval_time: 55m
         alertname: LetheBackupOld
         exp_alerts: []

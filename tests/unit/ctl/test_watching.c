@@ -9,7 +9,9 @@
 #define NODES(state)                                                                                                   \
     "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"                             \
     "\"leaders\":1,\"last_contact_ms\":7,\"version\":\"9.8\",\"report\":{\"ready\":true}}]"
-#define COPIES "\"copies\":{\"up\":1,\"wanted\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"
+#define COPIES                                                                                                         \
+    "\"copies\":{\"up\":1,\"wanted\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"                   \
+    "\"last_full_backup\":{\"ended_at\":82800000,\"age_ms\":10860000},"
 #define CLUSTER(led, degraded)                                                                                         \
     {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," COPIES NODES(                                       \
                             "up") ",\"slots\":{\"total\":1,\"with_leader\":" led ",\"degraded\":" degraded "}}"}
@@ -35,6 +37,7 @@ START_TEST(test_status)
                                 "replicas  1 of 1 up in every slot\n"
                                 "lag       none\n"
                                 "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
+                                "          last full backup 3 h 1 m ago, at 1970-01-01T23:00:00.000Z\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
     ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));

@@ -46,14 +46,16 @@ struct node_copies node_get_copies(struct node *node)
 }
 
 /* The fake node knows of no backup. tests/unit/node and tests/system/api test the real functions. */
-uint64_t node_record_backup(struct node *node)
+uint64_t node_record_backup(struct node *node, enum node_backup_kind kind)
 {
+    (void)kind;
     (void)node;
     return 0;
 }
 
-uint64_t node_last_backup_ms(const struct node *node)
+uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind)
 {
+    (void)kind;
     (void)node;
     return 0;
 }

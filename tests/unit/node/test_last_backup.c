@@ -20,17 +20,39 @@ static struct world *backup_world(uint32_t nodes)
 
 static uint64_t back_up(struct world *world, node_id id)
 {
-    uint64_t ret = node_record_backup(world_node(world, id));
+    uint64_t ret = node_record_backup(world_node(world, id), NODE_BACKUP_FULL);
     world_run(world, 200);
     return ret;
 }
 
-static void expect_everywhere(struct world *world, uint64_t ended_ms)
+static void expect_of_kind(struct world *world, enum node_backup_kind kind, uint64_t ended_ms)
 {
     for (node_id id = 1; id <= world->nodes; id++)
         if (world_node(world, id) != NULL)
-            ck_assert_uint_eq(node_last_backup_ms(world_node(world, id)), ended_ms);
+            ck_assert_uint_eq(node_last_backup_ms(world_node(world, id), kind), ended_ms);
 }
+
+static void expect_everywhere(struct world *world, uint64_t ended_ms)
+{
+    expect_of_kind(world, NODE_BACKUP_ANY, ended_ms);
+    expect_of_kind(world, NODE_BACKUP_FULL, ended_ms);
+}
+
+START_TEST(a_differential_backup_does_not_count_as_a_full_one)
+{
+    struct world *world = backup_world(NODES);
+    uint64_t full_ms = back_up(world, 1);
+    uint64_t differential_ms = node_record_backup(world_node(world, 2), NODE_BACKUP_ANY);
+    world_run(world, 200);
+    ck_assert_uint_gt(differential_ms, full_ms);
+
+    world_crash(world, 3, 0);
+    test_start(world, 3);
+    expect_of_kind(world, NODE_BACKUP_ANY, differential_ms);
+    expect_of_kind(world, NODE_BACKUP_FULL, full_ms);
+    world_free(world);
+}
+END_TEST
 
 START_TEST(each_node_knows_the_last_backup_after_a_power_cut)
 {
@@ -83,6 +105,7 @@ Suite *suite_last_backup(void)
     TCase *tcase = tcase_create("last_backup");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, each_node_knows_the_last_backup_after_a_power_cut, 1, NODES + 1);
+    tcase_add_test(tcase, a_differential_backup_does_not_count_as_a_full_one);
     tcase_add_test(tcase, a_node_that_returns_learns_of_the_last_backup);
     tcase_add_test(tcase, a_backup_in_the_future_hides_no_later_one);
     suite_add_tcase(suite, tcase);
