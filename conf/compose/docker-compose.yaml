@@ -72,6 +72,21 @@ services:
       clients: {aliases: [http-3]}
       peers: {aliases: [peer3]}
 
+  # Runs only with `docker compose run`, which also mounts the folder of the backups; see README.md.
+  backup:
+    profiles: [backup]
+    image: ${LETHE_IMAGE:-lethe:latest}
+    pull_policy: never
+    entrypoint: [/usr/share/lethe/ops/backup]
+    healthcheck: {disable: true}
+    read_only: true
+    tmpfs: [/tmp]
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    environment:
+      LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+    networks: [clients]
+
   # Started only with `--profile watch`; see README.md.
   prometheus:
     profiles: [watch]

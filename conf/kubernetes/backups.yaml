@@ -55,7 +55,8 @@ spec:
                 secretName: lethe-tls
                 items: [{key: ca.crt, path: ca.crt}]
 ---
-# Replaces the differential backup in the bucket. It has all changes since the latest full backup.
+# Sends a differential backup, with all changes since the latest full backup. The bucket keeps the newest one, and the
+# first one of each hour for two days.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -444,12 +444,15 @@ def lethectl_works_inside(one):
 
 def saves_and_restores(one):
     """the commands of README.md restore a full backup, without what a differential one knows as deleted"""
-    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as later:
-        one.follow_readme("Backups", SAVED=first)
+    with tempfile.TemporaryDirectory() as saved:
+        os.chmod(saved, 0o777)  # for the user of the containers
+        one.follow_readme("Backups", SAVED=saved)
         one.delete(1, CHANNELS[3], 20, 22)
-        one.follow_readme("Backups", SAVED=later)
-        shutil.copy(os.path.join(later, "differential"), first)
-        one.follow_readme("Restore", SAVED=first)
+        one.sh(
+            f'cd "{os.path.dirname(COMPOSE_FILE)}"; docker compose run --rm -T -v "{saved}:/b" backup differential /b'
+        )
+        one.follow_readme("Restore", SAVED=saved)
+        one.follow_readme("After a restore")
     one.wait_ready(NODES)
     one.check_equal()
 

@@ -81,7 +81,8 @@ class Site:
 
     @contextlib.contextmanager
     def restored_node(self):
-        node = Node(str(self.folder / "node"), settings={"node": {"data_dir": str(self.restored)}})
+        settings = {"node": {"data_dir": str(self.restored)}, "cluster": dict(self.cluster.settings["cluster"])}
+        node = Node(str(self.folder / "node"), settings=settings)
         try:
             yield node.start().wait_ready()
         finally:
@@ -114,8 +115,8 @@ class Site:
 
 
 def round_trip(site, channel):
-    """A message that is deleted after the backup does not return. The differential backup of the old cluster stays
-    until its last backup has expired."""
+    """A message that is deleted after the backup does not return. The last backups of the old cluster stay, even
+    if they have expired, until they are removed."""
     node, path = site.cluster.node(1), f"/v1/channels/2/{channel}"
     for text in ("kept-in-backup", "deleted-later"):
         node.insist("POST", path + "/messages", {"payload": text, "client_msg_no": text})
@@ -126,7 +127,7 @@ def round_trip(site, channel):
     node.insist("POST", path + "/deletes", {"seqs": [2]}, expect=200)
     node.insist("POST", path + "/messages", {"payload": "sent-later", "client_msg_no": "sent-later"})
     site.run("differential")
-    (differential,) = site.differentials()
+    differentials = site.differentials()
     site.restore("latest")
     with site.restored_node() as restored:
         page = restored.insist("GET", path + "/messages?start_seq=1", expect=200).json
@@ -136,15 +137,16 @@ def round_trip(site, channel):
         site.run("backup", "--server", restored.address)
         new = site.names()[1]
         site.run("differential", "--server", restored.address)
-        check(differential in site.differentials() and len(site.differentials()) == 2, site.differentials())
         old = name.split("-until-")[0] + "-until-20200101T000000Z"
         site.rclone("moveto", f"{site.keys}/{name}.key", f"{site.keys}/{old}.key")
         site.rclone("moveto", f"{site.backups}/{name.split('/')[1]}.age", f"{site.backups}/{old.split('/')[1]}.age")
-        # it expires without the cluster
-        site.run("differential", "--server", "127.0.0.1:1", error="the differential backup has failed")
-        equal((site.names(), site.files(site.backups)), ([new], [new.split("/")[1] + ".age"]))
         site.run("differential", "--server", restored.address)
-        check(differential not in site.differentials() and len(site.differentials()) == 1, site.differentials())
+        equal((site.names(), len(site.files(site.backups))), ([old, new], 2))
+        check(set(differentials) < set(site.differentials()), site.differentials())
+
+        site.run("remove", old)
+        equal((site.names(), site.files(site.backups)), ([new], [new.split("/")[1] + ".age"]))
+        equal({one.split("/")[0] for one in site.differentials()}, {new.split("/")[0]})
 
 
 def test_local_remote(cluster):
@@ -205,6 +207,19 @@ def test_damaged_newest(cluster):
         equal(restored("--without", newest, "--without", differential), (["kept", "deleted"], True))
 
 
+def test_expiry(cluster):
+    """an expired backup goes, even while the cluster is down, but only after three later days have had one"""
+    with Site(cluster) as site:
+        for day in range(1, 5):
+            with site.broken("date", "*", f"echo 2020010{day}T000000Z"):
+                site.run("backup")
+        names = site.names()
+        equal(len(names), 4)
+
+        site.run("differential", "--server", "127.0.0.1:1", error="the differential backup has failed")
+        equal((site.names(), len(site.files(site.backups)), len(site.files(site.keys))), (names[1:], 3, 6))
+
+
 def test_remove(cluster):
     """a key must go, and a copy may stay"""
     with Site(cluster) as site:
@@ -248,7 +263,9 @@ def test_failed_sends(cluster):
         equal(site.recorded_at(), recorded_at, "the time of the last backup")
         site.run("differential")
         check(site.recorded_at() > recorded_at, "the cluster does not count a backup that was sent")
-        check(len(site.differentials()) == 1 and site.differentials()[0] not in before, site.differentials())
+        check(
+            len(site.differentials()) == 2 and not any(".part" in one for one in site.differentials()), "a part stays"
+        )
 
 
 def test_failed_restores(cluster):

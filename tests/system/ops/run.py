@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), the data of the demo (demo.py), and copies of backups (offsite.py). The arguments select tests by a part of
-their name."""
+(ctl.py), the data of the demo (demo.py), copies of backups (offsite.py), and their schedules (schedules.py). The
+arguments select tests by a part of their name."""
 import contextlib
 import http.server
 import json
@@ -34,7 +34,7 @@ from tests.lib import (
     wait_until,
 )
 
-from . import ctl, demo, offsite
+from . import ctl, demo, offsite, schedules
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -459,6 +459,7 @@ if __name__ == "__main__":
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
     runner.run_all(tests_in(vars(demo), "demo."), contextlib.nullcontext)
+    runner.run_all(tests_in(vars(schedules), "schedules."), contextlib.nullcontext)
     if "test_s3" not in sys.argv:  # building the server takes a minute, so only `make soak` asks for this test
         del offsite.test_s3
     sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())

@@ -18,7 +18,8 @@ from .run import read_options
 
 PATIENCE = 120
 ROOM = "2/room-test"
-DIFFERENTIAL = "lethectl backup --since lethe.manifest --file backups/newest.diff"
+FULL = "/usr/share/lethe/ops/backup full backups"
+DIFFERENTIAL = "/usr/share/lethe/ops/backup differential backups"
 
 
 def server(node):
@@ -150,11 +151,9 @@ def monitor(site):
 
 
 def back_up(site):
-    """the commands and the lines for cron write a full and a differential backup, and keep those of a week"""
+    """the commands and the lines for cron write a full and a differential backup"""
     site.follow("back-up.md")
-    site.as_you(
-        "rm backups/* lethe.manifest; touch -d '6 days ago' backups/1.full; touch -d '8 days ago' backups/0.full"
-    )
+    site.as_you("rm backups/*")
     for _, command in cron_commands("back-up.md"):
         docker(
             "exec",
@@ -167,10 +166,7 @@ def back_up(site):
             command,
             seconds=PATIENCE,
         )
-    site.as_you(
-        "test ! -e backups/0.full && rm backups/1.full && lethectl backup verify backups/*.full && "
-        "lethectl backup verify backups/newest.diff"
-    )
+    site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/newest.diff")
 
 
 def lose_a_volume(site):
@@ -186,7 +182,7 @@ def lose_a_volume(site):
 
 
 def restore(site, user):
-    site.as_you("lethectl backup --file backups/$(date +%FT%H%M%S).full --manifest lethe.manifest")
+    site.as_you(FULL)
     send(site)
     delete_oldest(site)
     site.as_you(f"{DIFFERENTIAL}; lethectl send {ROOM} after-the-backup")

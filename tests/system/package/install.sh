@@ -40,7 +40,7 @@ has_all() {
         share/man/man8/lethed.8 share/bash-completion/completions/lethectl share/zsh/site-functions/_lethectl \
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
-        share/lethe/ops/offsite share/lethe/convert-export share/lethe/make-certs \
+        share/lethe/ops/backup share/lethe/ops/offsite share/lethe/convert-export share/lethe/make-certs \
         share/doc/lethe/README.md share/doc/lethe/guides/install.md share/doc/lethe/openapi.yaml share/doc/lethe/LICENSE \
         lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }

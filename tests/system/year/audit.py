@@ -117,9 +117,9 @@ class Auditor:
         return sorted(glob.glob(self.site.path("backups", "*.full")))
 
     def check_backups(self):
-        """The newest files give exactly the present. The oldest has nothing that was deleted a week ago."""
+        """The folder gives exactly the present. Its oldest file has nothing that was deleted a week ago."""
         self.life.cron.run_frequent()
-        found = self.restored_marks(self.full_backups()[-1], self.site.path("backups", "newest.diff"))
+        found = self.restored_marks(self.site.path("backups"))
         texts = {mark for mark in found if mark.startswith("text")}
         check(not self.texts() - texts, f"a restore has lost {sorted(self.texts() - texts)[:6]}")
         check(not texts - self.texts(), f"a restore brings back {sorted(texts - self.texts())[:6]}")

@@ -21,7 +21,7 @@ from .model import LIMIT_S
 HERE = os.path.dirname(__file__)
 SLOTS = 16
 HTTP_PORT, PEER_PORT = 5001, 11110  # of the guides
-STAND_INS = ("ssh", "scp", "apt-get", "systemctl", "chgrp", "chown", "find")
+STAND_INS = ("ssh", "scp", "apt-get", "systemctl", "chgrp", "chown")
 # What differs from the defaults. Small caches are full early, so that growth shows. The interval of the checks is
 # measured by the monotonic clock, which does not step.
 OPTIONS = {
@@ -211,9 +211,3 @@ class Site:
         with self.guide(page, replaced) as step:
             for number in range(len(blocks_of(page, "sh"))):
                 step(number)
-
-    def age_backups(self, seconds):
-        """The kernel dates files by the real clock. So when the clocks step ahead, the files must move back."""
-        for path in glob.glob(self.path("backups", "**"), recursive=True):
-            modified = os.stat(path).st_mtime - seconds
-            os.utime(path, (modified, modified))

@@ -25,7 +25,7 @@ from tests.system.clients.packages import compile_typescript
 from . import chapters, test_checks
 from .audit import NAMES_STAY, Auditor
 from .faults import Faults
-from .machines import Site
+from .machines import Site, localized
 from .model import DAY, LIMIT_S, Graves
 from .tenant import DELETES, STEPS, Tenant
 
@@ -60,7 +60,7 @@ class Cron:
 
     def __init__(self, life):
         self.life = life
-        lines = cron_commands("back-up.md")
+        lines = [(times, localized(command)) for times, command in cron_commands("back-up.md")]
         self.daily = [command for times, command in lines if times[1] != "*"]
         self.frequent = [command for times, command in lines if times[1] == "*"]
 
@@ -163,7 +163,6 @@ class Life:
         changes_keys: the teams fetch no certificate until the operator has saved the new keys."""
         self.today, self.event = self.today + 1, event
         self.has_all_keys = not changes_keys
-        self.site.age_backups(DAY)
         self.clocks.step(DAY)
         if event:
             self.record(event)
