@@ -211,6 +211,8 @@ def test_overview(nodes, browser):
     shows(browser, "#facts", "3 of 3\ncopies up in every slot", "never\nbacked up")
     identity = nodes.node(2).ask("GET", "/v1/cluster").json["identity"]
     nodes.node(2).ask("GET", f"/v1/admin/snapshot?saved={identity}", expect=204)
+    soon(browser, "a differential backup is not enough", HAS, "#facts", "backed up in full")
+    nodes.node(2).ask("GET", f"/v1/admin/snapshot?saved={identity}&full=true", expect=204)
     soon(browser, "the age of the backup", HAS, "#facts", "since the last backup")
     shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
     check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
