@@ -1276,21 +1276,27 @@ paths:
       summary: Lifts a legal hold. After 200 or 404, no slot has it.
       description: >-
         Messages that have expired meanwhile are deleted, unless another hold covers them. Refused deletes and held jobs are
-        not repeated: send them again, a job with a new `salt`.
+        not repeated: send them again, a job with a new `salt`. `GET /v1/jobs?state=held` lists those jobs for as long as the
+        cluster has any hold, and for at least `delete_log.retention_days` after that. A dry run counts the messages that
+        retention rules, the limits of channels and ttls would delete now. It reads every channel of the hold.
       parameters:
       - $ref: '#/components/parameters/hold_name'
       - name: reason
         in: query
-        required: true
-        description: Why the hold ends, for the audit log.
+        description: Why the hold ends, for the audit log. It is required, except for a dry run.
         schema:
           type: string
           maxLength: 256
         example: case closed
+      - name: dry_run
+        in: query
+        description: Counts what would be deleted, and keeps the hold.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
-          description: The hold that was lifted.
+          description: The hold that was lifted. A dry run adds what would be deleted.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -5083,7 +5089,9 @@ components:
         messages:
           type: integer
           format: int64
-          description: 'for a delete job: the number of messages deleted so far'
+          description: >-
+            for a delete job: the number of messages deleted so far. A held job that is older than
+            `delete_log.retention_days` counts only the slots in which it has left something
         held_messages:
           type: integer
           format: int64
@@ -6753,11 +6761,11 @@ components:
         channels:
           type: integer
           format: int64
-          description: 'for a dry run: the channels that the hold would cover now'
+          description: 'for a dry run: the channels that a new hold would cover now, or that would lose messages without the hold'
         messages:
           type: integer
           format: int64
-          description: 'for a dry run: their messages'
+          description: 'for a dry run: the messages that it would cover, or that would be deleted'
         bytes:
           type: integer
           format: int64
@@ -7278,7 +7286,7 @@ components:
     only_channel_prefix:
       name: channel_prefix
       in: query
-      description: Only channels whose ids begin so. Needs `channel_type`. A token for a prefix must give this or `channel_id`.
+      description: Only channels whose ids begin so. A token for a prefix must give `channel_type`, and this or `channel_id`.
       schema:
         type: string
     certificate_wait:

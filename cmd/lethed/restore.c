@@ -22,6 +22,7 @@ struct arguments {
     uint32_t paths_count;
     bool reads_input; /* a source is standard input */
     const char *data_dir;
+    struct bytes hold; /* empty: none */
     uint64_t node_id, seq_margin;
     bool accepts_missing, is_yes;
     struct undo_ids undo;
@@ -54,6 +55,13 @@ static enum err add_undo_file(const struct flag *flag, const char *text, struct 
     return undo_ids_add_file(flag->target, text, why);
 }
 
+static enum err set_hold(const struct flag *flag, const char *text, struct why *why)
+{
+    struct bytes *hold = flag->target;
+    *hold = bytes_of_string(text);
+    return hold_check_name(*hold, why);
+}
+
 /* Parses the command line. The result and *ret_code are those of subcommand_parse. Arguments that are not flags are
  * sources too, so that a shell pattern such as backups/x-* can follow --from. */
 static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
@@ -66,6 +74,7 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
         FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
         FLAG("undo", 0, TEXT, &to->undo, "ID", "take back this delete, expiry or job, but no erasure; can be repeated. What another request has also asked to delete stays deleted", .set = add_undo),
         FLAG("undo-from", 0, TEXT, &to->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
+        FLAG("hold", 0, TEXT, &to->hold, "NAME", "begin under a legal hold on all channels, so that nothing expires or is deleted until it is lifted", .set = set_hold),
         FLAG("seq-margin", 0, NUMBER, &to->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
         FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
     };
@@ -156,11 +165,17 @@ static void print_slots(const char *text, const struct ranges *slots)
     printf(".\n");
 }
 
-static void print_plan(const struct restore_plan *plan)
+static void print_plan(const struct restore_plan *plan, struct bytes hold)
 {
     printf("Messages and deletes are known up to %s. Later messages may be lost, and later deletes may be undone.\n"
-           "This machine's time is %s. What has expired by then is deleted when the node starts.\n",
+           "This machine's time is %s.\n",
            time_text(plan->known_ms).text, time_text(clock_wall_ms()).text);
+    if (hold.len == 0)
+        printf("What has expired by then is deleted when the node starts. To keep it, add --hold NAME.\n");
+    else
+        printf("The legal hold '%.*s' will cover all channels. Nothing expires, and every delete and edit is refused,\n"
+               "until 'lethectl hold lift'. Unfinished jobs end as held: repeat them after that.\n",
+               (int)hold.len, (const char *)hold.data);
 }
 
 /* Asks for confirmation, unless --yes was given. If standard input is a source, the answer is read from /dev/tty. */
@@ -244,7 +259,7 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
         return why_set(why, ERR_UNREADY,
                        "slots are missing: add a full backup or the directory of another node, or use "
                        "--accept-missing-slots");
-    print_plan(plan);
+    print_plan(plan, arguments->hold);
     enum err err = confirm(arguments, why);
     if (err != OK)
         return err;
@@ -290,6 +305,7 @@ int lethed_restore(int argc, char **argv)
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),
                                       .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &undo,
+                                      .hold = arguments.hold,
                                       .on_progress = on_progress,
                                       .on_warning = on_warning,
                                       .on_report = on_report,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates and encodes legal holds, and finds the one that covers a channel. */
+/* Validates, encodes, adds and removes legal holds, and finds the one that covers a channel. */
 #include "base/hold.h"
 
 #include "base/consumer.h"
@@ -69,6 +69,38 @@ static void hold_fields(struct codec *codec, struct hold *hold)
 void holds_fields(struct codec *codec, struct holds *holds)
 {
     CODEC_ARRAY(codec, holds->items, holds->count, HOLDS_MAX, hold_fields);
+}
+
+uint32_t holds_find(const struct holds *holds, struct bytes name, bool *ret_exists)
+{
+    uint32_t at = 0;
+    while (at < holds->count && bytes_compare(holds->items[at].name, name) < 0)
+        at++;
+    *ret_exists = at < holds->count && bytes_is_equal(holds->items[at].name, name);
+    return at;
+}
+
+struct holds holds_with(const struct holds *holds, const struct hold *added, struct arena *arena)
+{
+    bool exists;
+    uint32_t at = holds_find(holds, added->name, &exists);
+    assert(!exists);
+    assert(holds->count < HOLDS_MAX);
+
+    struct hold *items = arena_alloc(arena, (holds->count + 1) * sizeof(*items));
+    for (uint32_t i = 0; i < holds->count; i++)
+        items[i < at ? i : i + 1] = holds->items[i];
+    items[at] = *added;
+    return (struct holds){items, holds->count + 1};
+}
+
+struct holds holds_without(const struct holds *holds, uint32_t at, struct arena *arena)
+{
+    assert(at < holds->count);
+    struct hold *items = arena_alloc(arena, holds->count * sizeof(*items));
+    for (uint32_t i = 0; i + 1 < holds->count; i++)
+        items[i] = holds->items[i < at ? i : i + 1];
+    return (struct holds){items, holds->count - 1};
 }
 
 const struct hold *holds_covering(const struct holds *holds, struct channel channel)

@@ -33,6 +33,13 @@ MUST_USE enum err holds_check(const struct holds *holds, struct why *why);
 /* Writes or reads holds (base/codec.h). After reading, the caller must call holds_check. */
 void holds_fields(struct codec *codec, struct holds *holds);
 
+/* Returns the index that a hold of this name has, or would get. */
+uint32_t holds_find(const struct holds *holds, struct bytes name, bool *ret_exists);
+/* Return the holds with one more, and without the one at an index. The new array is in arena, and its strings are
+ * borrowed. The caller of holds_with must see to it that the name is new, and that there is room. */
+struct holds holds_with(const struct holds *holds, const struct hold *added, struct arena *arena);
+struct holds holds_without(const struct holds *holds, uint32_t at, struct arena *arena);
+
 struct selection hold_filter(const struct hold *hold);
 /* Returns the first hold that covers the channel, or NULL. */
 const struct hold *holds_covering(const struct holds *holds, struct channel channel);

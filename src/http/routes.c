@@ -116,7 +116,7 @@ const struct route routes[] = {
     {"PUT", "/v1/admin/holds/{hold}", "set_hold", hold_put_run, ROLE_ADMIN, .offers = JSON, .takes = TAKES_JSON,
      .members = "channel_type channel_id channel_prefix all reason dry_run"},
     {"DELETE", "/v1/admin/holds/{hold}", "lift_hold", hold_delete_run, ROLE_ADMIN, .offers = JSON,
-     .parameters = "reason"},
+     .parameters = "reason dry_run"},
     {"GET", "/v1/admin/holds", "holds", holds_run, ROLE_ADMIN, .offers = JSON},
 
     {"PUT", "/v1/consumers/{name}", "set_consumer", consumer_put_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,

@@ -34,7 +34,7 @@ struct msg_unproven {
     struct msg_proven proven;
     uint64_t unapplied, unpurged; /* the log index of the first such entry above proven.applied and .purged; 0: none */
     uint64_t unpurged_job;        /* likewise, but only for the ends of jobs */
-    uint64_t job_ms;              /* when the first job that has ended above proven.applied began; 0: there is none */
+    uint64_t job_ms;              /* since when the first job that has changed above proven.applied waits; 0: none */
 };
 /* Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);

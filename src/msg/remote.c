@@ -54,6 +54,12 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
+static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
+{
+    codec_u64(codec, &place->from_ms, UINT64_MAX);
+    codec_bool(codec, &place->is_counted);
+}
+
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
 {
     codec_channel(codec, &query->channel, false);
@@ -197,6 +203,8 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         if (query->rules.counts)
             retention_rule_fields(codec, &query->rules.rule);
         codec_bool(codec, &query->rules.is_one_channel);
+        codec_block(codec, &query->rules.lifted, HOLD_NAME_MAX_BYTES);
+        ttl_place_fields(codec, &query->rules.ttls);
         codec_channel(codec, &query->rules.after, true);
         return true;
     case MSG_QUERY_FEED:
@@ -358,6 +366,7 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     codec_bool(codec, &job->is_applied_everywhere);
     codec_bool(codec, &job->is_purged_everywhere);
     codec_bool(codec, &job->is_confirmed);
+    codec_bool(codec, &job->is_old);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,
@@ -487,6 +496,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         retention_rules_fields(codec, &answer->rules.rules);
         CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.held_messages);
         codec_channel(codec, &answer->rules.next, true);
+        ttl_place_fields(codec, &answer->rules.ttls);
         return;
     case MSG_QUERY_KINDS:
         break;

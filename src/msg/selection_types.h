@@ -76,6 +76,7 @@ struct msg_delete_job {
     /* Whether the job has ended, and the slot has recorded that all nodes have applied that, or purged it. */
     bool is_applied_everywhere, is_purged_everywhere;
     bool is_confirmed; /* by all consumers of the query that it concerns */
+    bool is_old;       /* it has ended so long ago that only a block or a legal hold keeps it */
 };
 
 /* The place of a job in a list. Lists descend, by `major` and then by `minor`. */
@@ -97,7 +98,8 @@ enum msg_jobs_list {
     MSG_JOBS_UNAPPLIED, /* running jobs, and done ones that not all replicas have applied */
     MSG_JOBS_PARTIAL,   /* jobs that some slot may lack; only slot 0 has them */
     MSG_JOBS_OPEN,      /* the last two, and done jobs that are not purged everywhere or not confirmed */
-    MSG_JOBS_LAST = MSG_JOBS_OPEN
+    MSG_JOBS_HELD,      /* jobs that a legal hold has stopped in this slot */
+    MSG_JOBS_LAST = MSG_JOBS_HELD
 };
 
 enum { MSG_JOBS_PAGE_MAX = 100 };

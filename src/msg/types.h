@@ -245,21 +245,32 @@ struct msg_lags {
     uint64_t applied_index;
 };
 
+/* Where the count for a lifted hold continues in a channel that has more expired ttls than one query reads. */
+struct msg_ttl_place {
+    uint64_t from_ms; /* the ttls that end earlier are counted; 0: the channel is complete */
+    bool is_counted;  /* the channel is already counted among those that lose messages */
+};
+
+/* A dry run also counts messages. One query examines only a few channels, starting after `after`. */
 struct msg_rules_query {
-    /* for a dry run: also count the messages that `rule` alone would delete now. One query examines only a few
-     * channels, starting after `after` */
-    bool counts;
-    struct retention_rule rule; /* this field and the following ones are used only with `counts` */
-    bool is_one_channel;        /* count only the channel whose id equals the prefix of the rule */
-    struct channel after;       /* `next` of the previous answer; no id: from the beginning */
-    uint64_t now_ms;            /* the node that answers sets it */
+    bool counts; /* count the messages that `rule` alone would delete now */
+    struct retention_rule rule;
+    bool is_one_channel; /* count only the channel whose id equals the prefix of the rule */
+
+    /* Not empty: count the messages that rules, limits and ttls would delete now without the hold of this name. */
+    struct bytes lifted;
+    struct msg_ttl_place ttls; /* in the channel `after`; that of the previous answer */
+
+    struct channel after; /* `next` of the previous answer; no id: from the beginning */
+    uint64_t now_ms;      /* the node that answers sets it */
 };
 
 struct msg_rules {
     struct retention_rules rules; /* of the slot */
-    uint64_t messages, channels;  /* the messages that the rule would delete, and the number of their channels */
-    uint64_t held_messages;       /* further ones that it would delete if no legal hold covered them */
+    uint64_t messages, channels;  /* the messages that would be deleted, and the number of their channels */
+    uint64_t held_messages;       /* further ones that the rule would delete if no legal hold covered them */
     struct channel next;          /* no id: the slot has no more channels */
+    struct msg_ttl_place ttls;    /* in the channel `next` */
 };
 
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */

@@ -447,12 +447,15 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     enum err err = check_undo_slots(restore, why);
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
-    for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++)
+    for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         err = fill_slot(&fill, &known_ms[restore->slot], why);
+        if (err == OK && restore->slot == 0)
+            err = msg_spread_check_hold(stores->result, options->hold, why);
+    }
     if (ret->known_ms == UINT64_MAX)
         ret->known_ms = restore->plan.cluster.began_ms;
     if (err == OK)
-        err = msg_spread(stores->result, known_ms, target->cluster.began_ms, &ret->spread, why);
+        err = msg_spread(stores->result, known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
     if (err == OK && ret->returned_to_count > 0)
         err = find_expiring(&fill, why);

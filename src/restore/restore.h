@@ -60,6 +60,7 @@ struct restore_options {
     uint32_t sources_count;
     uint32_t feature_level;      /* of this build */
     const struct msg_undo *undo; /* borrowed; what to take back. May be NULL */
+    struct bytes hold; /* borrowed; the name of a new legal hold on all channels (hold_check_name), or empty */
     /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
     bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
     /* Called for each damaged slot of a source, and for each cluster if there are several. May be NULL */
@@ -159,6 +160,7 @@ struct restore_stores {
  * directories.
  * Errors: those of on_report, snapshot_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent
+ *         ERR_CONFLICT   the sources have a hold with the name options.hold, or no room for another
  *         ERR_NOT_FOUND  options.undo names a slot that does not exist, or brings no message back */
 MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
                                const struct restore_target *target, struct restore_report *ret, struct why *why);

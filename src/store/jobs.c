@@ -15,6 +15,8 @@ static bool has_entry(const struct row_delete_job *row, enum job_index index)
         return row->state != DELETE_JOB_RUNNING;
     case JOB_INDEX_PARTIAL:
         return row->is_partial;
+    case JOB_INDEX_HELD:
+        return row->state == DELETE_JOB_HELD;
     case JOB_INDEX_ID:
         break;
     }

@@ -15,7 +15,8 @@ enum job_index {
     JOB_INDEX_RUNNING,      /* running jobs */
     JOB_INDEX_ENDED,        /* ended jobs, by changed_index */
     JOB_INDEX_PARTIAL,      /* jobs with is_partial */
-    JOB_INDEX_LAST = JOB_INDEX_PARTIAL
+    JOB_INDEX_HELD,         /* jobs that a legal hold has stopped */
+    JOB_INDEX_LAST = JOB_INDEX_HELD
 };
 
 /* A part of one index. Entries are ordered by name and number. Use the functions below. */

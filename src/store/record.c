@@ -429,6 +429,7 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_bool(codec, &job->has_blocked);
     codec_bool(codec, &job->erases);
     codec_bool(codec, &job->is_partial);
+    codec_bool(codec, &job->awaits_lift);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,

@@ -215,7 +215,7 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_fields(&input, selection_fields(&row->selection));
     add_fields(&input, delete_origin_fields(&row->origin));
     add_number(&input, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16 |
-                           (uint64_t)row->has_blocked << 24);
+                           (uint64_t)row->has_blocked << 24 | (uint64_t)row->awaits_lift << 32);
     add_number(&input, row->began_ms);
     add_number(&input, row->ended_ms);
     add_number(&input, row->deletes);

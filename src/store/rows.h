@@ -142,6 +142,8 @@ struct row_delete_job {
     bool has_blocked; /* `blocks` was set when the job began; it may have been cleared since */
     bool erases;      /* every node must purge the deleted messages from its files at once */
     bool is_partial;  /* only in slot 0: some other slot may lack the job */
+    /* DELETE_JOB_HELD: the job must be repeated after a hold. The floor renews such a row, and does not remove it */
+    bool awaits_lift;
     struct delete_origin origin;
     uint64_t began_ms;   /* when the job began in slot 0; the same in all slots */
     uint64_t ended_ms;   /* of the entry at ended_index */

@@ -216,6 +216,18 @@ static uint64_t count_read_jobs(const struct machine *machine)
     return count;
 }
 
+/* Returns how many jobs the machine's own store lists as held; UINT64_MAX if it cannot tell. */
+static uint64_t count_held_jobs(const struct machine *machine, slot_id slot)
+{
+    const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_HELD, .below = {UINT64_MAX, UINT64_MAX}};
+    struct msg_delete_jobs jobs;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = msg_list_delete_jobs(machine->msg, &query, &arena, &jobs, NULL);
+    arena_done(&arena);
+    return err == OK && !jobs.more ? jobs.count : UINT64_MAX;
+}
+
 static enum step expect_of_machine(struct world *world, struct machine *machine, const struct words *words)
 {
     const char *what = words->word[1];
@@ -258,6 +270,7 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
                    {"apply-stalls", metrics.apply_stalls_total},
                    {"consumer-lags", metrics.consumer_lag_s > 0},
                    {"read-jobs", count_read_jobs(machine)},
+                   {"held-jobs", count_held_jobs(machine, (slot_id)slot)},
                    {"commit", status.commit},
                    {"applied", status.applied},
                    {"base", status.base.index},

@@ -116,20 +116,57 @@ int ctl_run_hold_set(struct ctl *ctl)
     return code;
 }
 
-int ctl_run_hold_lift(struct ctl *ctl)
+static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
 {
-    if (ctl->flags.reason == NULL)
-        return ctl_fail(CTL_USAGE, "give --reason, which says why the hold may end");
-    int code = ctl_confirm(ctl, "Messages that have expired during the hold are then deleted at once, and permanently.",
-                           "Lift the hold?");
-    if (code != CTL_OK)
-        return code;
     struct buf path = BUF_INIT;
-    json_t *hold = NULL;
     buf_printf(&path, "%s/", holds.path);
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-    client_url_append_query(&path, "reason", ctl->flags.reason);
-    code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &hold);
+    if (ctl->flags.reason != NULL)
+        client_url_append_query(&path, "reason", ctl->flags.reason);
+    if (is_dry_run)
+        client_url_append_query(&path, "dry_run", "true");
+
+    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, ret_reply);
+    buf_done(&path);
+    return code;
+}
+
+/* Counts what lifting the hold would delete. With --dry-run, prints the count. Otherwise asks for confirmation, even if
+ * the count is 0, because the channels lose their protection. */
+static int preview_lift(struct ctl *ctl)
+{
+    json_t *counts = NULL;
+    int code = delete_hold(ctl, true, &counts);
+    if (code != CTL_OK) {
+        json_decref(counts);
+        return code;
+    }
+
+    struct buf text = BUF_INIT;
+    buf_printf(&text, "would delete %s in %s now, by retention rules, limits and ttls",
+               client_plural(jtree_get_u64(counts, "messages", 0), "message").text,
+               client_plural(jtree_get_u64(counts, "channels", 0), "channel").text);
+    if (ctl->flags.is_dry_run) {
+        buf_put_u8(&text, '\n');
+        code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
+    } else {
+        code = ctl_confirm(ctl, buf_string(&text), "Lift the hold, and delete them permanently?");
+    }
+    buf_done(&text);
+    json_decref(counts);
+    return code;
+}
+
+int ctl_run_hold_lift(struct ctl *ctl)
+{
+    if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)
+        return ctl_fail(CTL_USAGE, "give --reason, which says why the hold may end");
+    int code = ctl->flags.is_dry_run || !ctl->flags.is_yes ? preview_lift(ctl) : CTL_OK;
+    if (code != CTL_OK || ctl->flags.is_dry_run)
+        return code;
+
+    json_t *hold = NULL;
+    code = delete_hold(ctl, false, &hold);
     if (code == CTL_UNKNOWN)
         ctl_fail(code,
                  "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
@@ -138,6 +175,5 @@ int ctl_run_hold_lift(struct ctl *ctl)
     else if (code == CTL_OK)
         code = ctl_write(bytes_of_string("lifted; repeat the erasures that 'job list --state held' shows\n"));
     json_decref(hold);
-    buf_done(&path);
     return code;
 }

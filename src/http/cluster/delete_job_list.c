@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lists delete jobs, newest first, in pages. The cluster can keep hundreds of thousands, so the list works in rounds:
  *
- *   1. The slots offer candidates from an index. Unfinished jobs can be in any slot. For other lists slot 0 is enough,
- *      because every job begins there.
+ *   1. The slots offer candidates from an index. Unfinished and held jobs can be in any slot. For other lists slot 0
+ *      is enough, because every job begins there.
  *   2. All slots are asked for their parts of the candidates. These decide whether a job is listed. */
 #include <stdlib.h>
 
@@ -178,7 +178,7 @@ static void candidates_found(struct request *req)
 static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
-    bool needs_all_slots = listing->source == MSG_JOBS_OPEN || listing->source == MSG_JOBS_UNAPPLIED;
+    bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
     listing->count = 0;
     listing->has_horizon = false;
     const struct slot_scan scan = {.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
@@ -217,6 +217,8 @@ static uint8_t source_for(const struct job_list *list)
         return MSG_JOBS_UNAPPLIED;
     if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_FAILED)
         return MSG_JOBS_PARTIAL;
+    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_HELD)
+        return MSG_JOBS_HELD;
     return MSG_JOBS_NEWEST;
 }
 

@@ -63,6 +63,7 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         job->unpurged += !part->is_purged_everywhere;
         job->unconfirmed += !part->is_confirmed;
     }
+    job->has_old_part |= part->is_old;
     job->deletes += part->deletes;
     job->messages += part->messages;
     job->held_messages += part->held_messages;
@@ -137,15 +138,21 @@ static bool is_in_all_slots(const struct job_reading *reading, const struct job_
     return job_sum_slots(job) == reading->scan.end;
 }
 
+/* Whether slots may have removed their records of the job. */
+static bool is_old(const struct job_reading *reading, const struct job_sum *job)
+{
+    return job->has_old_part || job->first.began_ms < node_kept_from_ms(http_node(reading->req->http));
+}
+
 /* A slot removes its record of an old job a little earlier or later than the others. Such a job would be shown as
- * failed. The records of a job that blocks a user do not expire. */
+ * failed. The records of a job that blocks a user do not expire, and those of held parts expire later. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
 {
     if (job_sum_slots(job) == 0)
         return false;
     if (reading->unread > 0 || is_in_all_slots(reading, job) || job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks)
         return true;
-    return job->first.began_ms >= node_kept_from_ms(http_node(reading->req->http));
+    return job->parts[DELETE_JOB_HELD] > 0 || !is_old(reading, job);
 }
 
 /* Whether the request that has begun the job in slot 0 may still be on its way to the other slots. */
@@ -166,6 +173,8 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
         return NODE_JOB_RUNNING;
     if (job->parts[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
+    if (job->parts[DELETE_JOB_HELD] > 0 && is_old(reading, job)) /* the slots that had finished no longer know it */
+        return NODE_JOB_HELD;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
     if (job->parts[DELETE_JOB_HELD] > 0) /* it will never be complete, so its caller need not wait for a node */
@@ -203,13 +212,13 @@ static const char *detail_of(const struct job_reading *reading, const struct job
         snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unread,
                  reading->unread == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
                  reading->fault.slot, reading->fault.why.text);
+    else if (job_sum_state(reading, job) == NODE_JOB_HELD)
+        return job_sum_describe_held(reading, job);
     else if (!is_in_all_slots(reading, job))
         snprintf(text, sizeof(text),
                  "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
                  reading->scan.end - job_sum_slots(job), reading->scan.end);
-    else if (job_sum_state(reading, job) == NODE_JOB_HELD)
-        return job_sum_describe_held(reading, job);
     else
         return NULL;
     return arena_string(&reading->req->arena, bytes_of_string(text));
@@ -263,12 +272,13 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     /* Clients take this member for "all is gone", which is false for a held job. */
     bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
+    uint32_t finished = state == NODE_JOB_HELD ? reading->scan.end : job_sum_finished(job);
     return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
                              .kind = "delete_messages",
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
                              .slot = -1,
-                             .done = job_sum_finished(job) - job->unapplied,
+                             .done = finished - job->unapplied,
                              .total = reading->scan.end,
                              .created_ms = job->first.began_ms,
                              .started_ms = job->first.began_ms,

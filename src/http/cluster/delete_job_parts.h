@@ -15,6 +15,7 @@ struct job_sum {
     /* the finished parts that are not applied everywhere, not purged everywhere, and not confirmed */
     uint32_t unapplied, unpurged, unconfirmed;
     uint64_t deletes, messages, held_messages, ended_ms;
+    bool has_old_part; /* msg_delete_job.is_old */
 };
 
 /* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields up to `unread`. */

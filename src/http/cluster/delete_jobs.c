@@ -243,8 +243,7 @@ static void free_answers(struct request *req, const struct one_job *job)
 /* Whether the client asks for the certificate of a job that has finished, but had to leave something. */
 static bool is_refused_for_hold(const struct one_job *job)
 {
-    const struct job_sum *sum = sum_of(job);
-    return job->wants_certificate && sum->parts[DELETE_JOB_HELD] > 0 && job_sum_finished(sum) == job->reading.scan.end;
+    return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
 }
 
 /* Replies with the certificate, or says why there is none yet. req->calls has the answers for job->open. */

@@ -454,8 +454,8 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
     bool has_prefix = query_has(&req->query, "channel_prefix");
     if (has_id && has_prefix)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' cannot be used together");
-    if ((has_id || has_prefix) && !has_type)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' needs 'channel_type'", has_id ? "channel_id" : "channel_prefix");
+    if (has_id && !has_type)
+        return why_set(why, ERR_BAD_PARAMETER, "'channel_id' needs 'channel_type'");
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &channels->channel_prefix, why);

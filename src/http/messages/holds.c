@@ -21,7 +21,7 @@ struct holds_state {
     uint64_t oldest_revision; /* among the slots that could be read */
     bool has_unread_slot;
 
-    /* for a dry run */
+    /* for the dry run of setting a hold */
     uint64_t channels, messages, bytes;
     struct channel after; /* the last channel that was read in the current slot; its id points to after_id */
     uint8_t after_id[CHANNEL_ID_MAX_BYTES];
@@ -205,30 +205,6 @@ static void count(struct request *req)
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 
-/* Returns the index that a hold of this name has, or would get, in the sorted list. */
-static uint32_t find(const struct holds *holds, struct bytes name, bool *ret_exists)
-{
-    uint32_t at = 0;
-    while (at < holds->count && bytes_compare(holds->items[at].name, name) < 0)
-        at++;
-    *ret_exists = at < holds->count && bytes_is_equal(holds->items[at].name, name);
-    return at;
-}
-
-/* Inserts `added` at index `at`. If it is NULL, removes the hold there instead. */
-static void edit(struct request *req, struct holds *holds, uint32_t at, const struct hold *added)
-{
-    struct hold *items = arena_alloc(&req->arena, (holds->count + 1) * sizeof(*items));
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < at; i++)
-        items[count++] = holds->items[i];
-    if (added != NULL)
-        items[count++] = *added;
-    for (uint32_t i = added != NULL ? at : at + 1; i < holds->count; i++)
-        items[count++] = holds->items[i];
-    *holds = (struct holds){items, count};
-}
-
 static void audit_text(struct request *req, struct buf *fields, const char *name, struct bytes text)
 {
     if (text.len > 0)
@@ -263,7 +239,7 @@ static void set(struct request *req)
     struct holds *holds = &state->update.all.holds;
     struct why why = {.err = OK};
     bool exists;
-    uint32_t at = find(holds, req->name, &exists);
+    uint32_t at = holds_find(holds, req->name, &exists);
     if (exists && !is_repeated(&holds->items[at], &state->hold))
         why_set(&why, ERR_CONFLICT,
                 "the hold '%.*s' exists with another filter or reason, and a hold cannot be changed: use another name",
@@ -280,7 +256,7 @@ static void set(struct request *req)
         rules_update_copy(req);
     } else {
         state->hold.revision = state->update.all.revision + 1;
-        edit(req, holds, at, &state->hold);
+        *holds = holds_with(holds, &state->hold, &req->arena);
         rules_update_propose(req);
     }
 }
@@ -339,18 +315,30 @@ void hold_put_run(struct request *req)
     rules_update_begin(req);
 }
 
+static void write_expired(struct request *req)
+{
+    const struct holds_state *state = req->state;
+    write_hold(&req->out, &state->hold);
+    jwrite_member_bool(&req->out, "dry_run", true);
+    jwrite_member_u64(&req->out, "channels", state->update.counted.channels);
+    jwrite_member_u64(&req->out, "messages", state->update.counted.messages);
+    end_reply(req);
+}
+
 static void lift(struct request *req)
 {
     struct holds_state *state = req->state;
     struct holds *holds = &state->update.all.holds;
     bool exists;
-    uint32_t at = find(holds, req->name, &exists);
+    uint32_t at = holds_find(holds, req->name, &exists);
     state->hold = exists ? holds->items[at] : (struct hold){0};
-    if (exists) {
-        edit(req, holds, at, NULL);
-        rules_update_propose(req);
+    if (!exists) {
+        rules_update_copy(req); /* also for a dry run, because 404 must mean that no slot has the hold */
+    } else if (state->is_dry_run) {
+        rules_update_count(req, &(struct msg_rules_query){.lifted = state->hold.name}, write_expired);
     } else {
-        rules_update_copy(req);
+        *holds = holds_without(holds, at, &req->arena);
+        rules_update_propose(req);
     }
 }
 
@@ -371,16 +359,19 @@ void hold_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct bytes reason = BYTES_NONE;
-    new_state(req, lift)->update.done = was_lifted;
+    struct holds_state *state = new_state(req, lift);
+    state->update.done = was_lifted;
     enum err err = hold_check_name(req->name, &why);
     if (err == OK)
+        err = query_bool(&req->query, "dry_run", &state->is_dry_run, &why);
+    if (err == OK)
         err = query_text(&req->query, "reason", DELETE_TEXT_MAX_BYTES, &reason, &why);
-    if (err == OK && reason.len == 0)
+    if (err == OK && reason.len == 0 && !state->is_dry_run)
         err = why_set(&why, ERR_BAD_PARAMETER, "lifting a hold needs a 'reason'");
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
-    audit(req, &(struct hold){0}, reason, false);
+    audit(req, &(struct hold){0}, reason, state->is_dry_run);
     rules_update_begin(req);
 }

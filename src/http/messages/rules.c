@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* /v1/retention: rules that set retention limits for all channels of a type and prefix. */
-#include <string.h>
-
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
 #include "http/messages/rules_update.h"
@@ -19,8 +17,6 @@ struct rules {
     struct rules_update update; /* must be the first member */
     struct retention_rule rule; /* PUT: the rule of the request. DELETE: the rule that is removed */
     bool removes, is_dry_run;
-    struct msg_rules counted; /* totals of a dry run; next.id points to next_id */
-    uint8_t next_id[CHANNEL_ID_MAX_BYTES];
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -95,58 +91,16 @@ void rules_run(struct request *req)
 }
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
-{
-    const struct rules *state = (const struct rules *)scan;
-    (void)limit; /* the answer is a count */
-    *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = {.counts = true, .rule = state->rule}};
-    if (slot == scan->at)
-        ret->rules.after = state->counted.next;
-}
-
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
-{
-    struct rules *state = (struct rules *)scan;
-    struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
-    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    if (err == OK) {
-        struct channel next = answer.rules.next;
-        state->counted.messages += answer.rules.messages;
-        state->counted.held_messages += answer.rules.held_messages;
-        state->counted.channels += answer.rules.channels;
-        state->counted.next = (struct channel){next.type, bytes_of(state->next_id, next.id.len)};
-        scan->more = next.id.len > 0;
-        if (scan->more)
-            memcpy(state->next_id, next.id.data, next.id.len);
-    }
-    arena_done(&arena);
-    return err;
-}
-
 static void show_counts(struct request *req)
 {
     const struct rules *state = req->state;
     write_rule(&req->out, &state->rule);
     jwrite_member_bool(&req->out, "dry_run", true);
-    jwrite_member_u64(&req->out, "messages", state->counted.messages);
-    jwrite_member_u64(&req->out, "channels", state->counted.channels);
-    jwrite_member_u64(&req->out, "held_messages", state->counted.held_messages);
+    jwrite_member_u64(&req->out, "messages", state->update.counted.messages);
+    jwrite_member_u64(&req->out, "channels", state->update.counted.channels);
+    jwrite_member_u64(&req->out, "held_messages", state->update.counted.held_messages);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
-}
-
-static void count(struct request *req, struct rules *state)
-{
-    state->update.scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                            .consistency = NODE_LINEARIZABLE,
-                                            .left = 1,
-                                            .ask = ask,
-                                            .visit = visit,
-                                            .finish = show_counts,
-                                            .is_unbounded = true};
-    slot_scan_start(req);
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
@@ -213,7 +167,7 @@ static void change(struct request *req)
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (state->is_dry_run) {
-        count(req, state);
+        rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, show_counts);
     } else if (state->removes && !is_own) {
         /* Send the copies anyway: this may be the retry of a removal whose copies did not arrive. */
         rules_update_copy(req);

@@ -2,6 +2,8 @@
 /* Changes the retention rules and legal holds in slot 0, and copies them to all other slots (rules_update.h). */
 #include "http/messages/rules_update.h"
 
+#include <string.h>
+
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 
@@ -74,4 +76,54 @@ void rules_update_propose(struct request *req)
 
     request_prepare_command(req, &req->call, 0, command_encode(&command));
     request_wait_calls(req, &req->call, 1, proposed);
+}
+
+/* ---- dry runs --------------------------------------------------------------------------------- */
+
+static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    const struct rules_update *update = (const struct rules_update *)scan;
+    (void)limit; /* the answer is a count */
+    *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = update->query};
+    if (slot == scan->at) {
+        ret->rules.after = update->counted.next;
+        ret->rules.ttls = update->counted.ttls;
+    }
+}
+
+static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct rules_update *update = (struct rules_update *)scan;
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err == OK) {
+        update->counted.messages += answer.rules.messages;
+        update->counted.held_messages += answer.rules.held_messages;
+        update->counted.channels += answer.rules.channels;
+
+        struct channel next = answer.rules.next;
+        update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
+        update->counted.ttls = answer.rules.ttls;
+        scan->more = next.id.len > 0;
+        if (scan->more)
+            memcpy(update->next_id, next.id.data, next.id.len);
+    }
+    arena_done(&arena);
+    return err;
+}
+
+void rules_update_count(struct request *req, const struct msg_rules_query *query, request_handler *next)
+{
+    struct rules_update *update = req->state;
+    update->query = *query;
+    update->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                      .consistency = NODE_LINEARIZABLE,
+                                      .left = 1,
+                                      .ask = ask_count,
+                                      .visit = add_count,
+                                      .finish = next,
+                                      .is_unbounded = true};
+    slot_scan_start(req);
 }

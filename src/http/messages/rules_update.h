@@ -13,9 +13,14 @@
 struct rules_update {
     struct slot_scan scan;      /* for the caller; must be the first member */
     struct retention_rules all; /* as read from slot 0; in the request's arena */
-    /* Runs after each read. It replies, starts the scan, or calls one of the last two functions below. */
+    /* Runs after each read. It replies, starts the scan, or calls one of the last three functions below. */
     request_handler *decide;
     request_handler *done; /* runs when all slots have `all`, or a later revision */
+
+    /* For rules_update_count: */
+    struct msg_rules_query query;
+    struct msg_rules counted;              /* the sums of all slots; without `rules` */
+    uint8_t next_id[CHANNEL_ID_MAX_BYTES]; /* holds counted.next.id */
 };
 
 /* Reads `all`, and runs `decide`. These functions reply with a problem if a slot fails. */
@@ -24,5 +29,8 @@ void rules_update_begin(struct request *req);
 void rules_update_propose(struct request *req);
 /* Only sends the copies. It serves the retry of a change that slot 0 has, but other slots may lack. */
 void rules_update_copy(struct request *req);
+/* Makes a dry run: asks all slots what they would delete, adds that up in `counted`, and runs `next`. The strings of
+ * the query must live as long as the request. */
+void rules_update_count(struct request *req, const struct msg_rules_query *query, request_handler *next);
 
 #endif

@@ -8,7 +8,8 @@
  * applied it.
  *
  * A job that a legal hold has kept from finishing ends with END_HELD instead. The index of users then keeps its rows,
- * because a later job finds the held messages through them.
+ * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
+ * years. So the slot keeps the row of the held job that long: see jobs_renew.
  *
  * A job that loses its channel id or prefix at its end keeps the numbers of the channels that these selected. A number
  * does not reveal a name, and lets an undo see that the job had asked for the messages of a channel that was empty.
@@ -91,16 +92,22 @@ enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows
     return err;
 }
 
-enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct job_rows *ret,
+enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
                            struct why *why)
 {
     struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
-    enum err err = run_search(&search, ret, why);
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < ret->count; i++)
-        if (!ret->rows[i].blocks)
-            ret->rows[kept++] = ret->rows[i];
-    ret->count = kept;
+    struct job_rows passed;
+    enum err err = run_search(&search, &passed, why);
+
+    *ret = (struct expired_jobs){0};
+    for (uint32_t i = 0; i < passed.count; i++) {
+        if (passed.rows[i].blocks)
+            continue;
+        struct job_rows *list = passed.rows[i].awaits_lift ? &ret->renewed : &ret->removed;
+        if (list->count == list->capacity)
+            list->rows = arena_grow(source.arena, list->rows, list->count, &list->capacity, sizeof(*list->rows));
+        list->rows[list->count++] = passed.rows[i];
+    }
     return err;
 }
 
@@ -344,6 +351,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->messages = command->messages;
     row->last_index = command->last_index;
     row->held_messages = command->held_messages;
+    row->awaits_lift = row->state == DELETE_JOB_HELD;
     remove_running(msg, slot, row);
     return OK;
 }
@@ -357,7 +365,9 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     row.state = next_state(old->state, step);
     row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
     row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
-    if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial)
+    row.awaits_lift = old->awaits_lift && step != DELETE_JOB_CANCEL; /* no one should repeat a cancelled job */
+    if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial &&
+        row.awaits_lift == old->awaits_lift)
         return OK;
     assert(row.state == old->state || old->state == DELETE_JOB_RUNNING); /* a job ends once */
     enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
@@ -464,6 +474,21 @@ struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struc
         store_remove_delete_job(batch, slot, &jobs->rows[i]);
     }
     return gone;
+}
+
+void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry)
+{
+    /* Any hold counts, because the job no longer knows its channels, and one hold can replace another. */
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        struct row_delete_job row = jobs->rows[i];
+        row.awaits_lift = slot->rules.holds.count > 0;
+        put_job(msg, slot, entry, &jobs->rows[i], &row);
+    }
+
+    /* The floor passes a job only when its last change is purged. */
+    const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
+    if (jobs->count > 0)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
 }
 
 static const struct row_delete_job *find_by_id(const struct job_rows *jobs, struct bytes id)

@@ -13,6 +13,12 @@ struct job_rows {
     uint32_t count, capacity;
 };
 
+/* The ended jobs that a rising floor passes, without those that block a user. */
+struct expired_jobs {
+    struct job_rows removed;
+    struct job_rows renewed; /* those with awaits_lift */
+};
+
 /* Where rows are read. All members are borrowed. */
 struct job_source {
     struct store *store;
@@ -28,10 +34,13 @@ MUST_USE enum err jobs_read_one(struct job_source source, uint64_t log_index, st
 MUST_USE enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why);
 /* Reads the job with this id, if there is one. Rows from another node or a backup may repeat an id: the first wins. */
 MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why);
-/* Reads the jobs that go when the floor of requested deletes rises from old_floor to floor: those that have ended,
+/* Reads the jobs that expire when the floor of requested deletes rises from old_floor to floor: those that have ended,
  * block no user, and last changed in between. */
-MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct job_rows *ret,
-                                    struct why *why);
+MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
+                                    struct expired_jobs *ret, struct why *why);
+/* Writes the rows of held jobs again, so that they stay for another retention of the delete log. If the slot has no
+ * legal hold, that is the last time. Deltas and backups see an ordinary change of these rows. */
+void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
 void job_keep(struct arena *arena, struct row_delete_job *row); /* copies its strings to arena */

@@ -26,7 +26,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     }
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
-    err = floor_read_jobs(reader, slot, state.floor, floor, &(struct job_rows){0}, &(struct job_rows){0}, why);
+    err = floor_read_jobs(reader, slot, state.floor, floor, &(struct expired_jobs){0}, &(struct job_rows){0}, why);
     return err == OK ? proofs_remove_old(reader->store, NULL, slot, floor.requested, &(struct hash128){0}, why) : err;
 }
 

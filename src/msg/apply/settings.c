@@ -72,7 +72,7 @@ struct range floor_part(struct floor old, struct floor raised, int part)
 }
 
 enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
-                         struct job_rows *ret_expired, struct job_rows *ret_running, struct why *why)
+                         struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why)
 {
     const struct job_source source = {msg->store, msg->snapshot, slot, &msg->arena};
     enum err err = jobs_find_expired(source, old.requested, raised.requested, ret_expired, why);
@@ -82,7 +82,8 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
 static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                                uint64_t *ret_removed, struct why *why)
 {
-    struct job_rows expired, running;
+    struct expired_jobs expired;
+    struct job_rows running;
     enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
     if (err == OK)
         err = floor_read_jobs(msg, slot->id, slot->state.floor, floor, &expired, &running, why);
@@ -114,7 +115,8 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs, NULL);
     if (err == OK) {
         gone = hash128_add(gone, proofs);
-        gone = hash128_add(gone, jobs_remove(msg->batch, slot->id, &expired));
+        gone = hash128_add(gone, jobs_remove(msg->batch, slot->id, &expired.removed));
+        jobs_renew(msg, slot, &expired.renewed, entry);
         jobs_put_counts(msg, slot, &running, counted, entry);
     }
     map_free(counted, NULL);

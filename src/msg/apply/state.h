@@ -386,11 +386,12 @@ uint64_t floor_skip_removed(struct floor floor, uint64_t index);
  * empty. Part 0 is up to old.index, where only records of requested deletes are left. Part 1 is above old.index. */
 enum { FLOOR_PARTS = 2 };
 struct range floor_part(struct floor old, struct floor raised, int part);
-/* Reads the jobs that raising the floor concerns: those that it removes, and the running ones, whose counts it may
+/* Reads the jobs that raising the floor concerns: those that expire, and the running ones, whose counts it may
  * change. They are in msg->arena. */
 struct job_rows;
+struct expired_jobs;
 MUST_USE enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
-                                  struct job_rows *ret_expired, struct job_rows *ret_running, struct why *why);
+                                  struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why);
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);

@@ -61,7 +61,7 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = collect(sink, floor, floor_part(old, floor, part), why);
     struct arena arena;
-    struct job_rows jobs;
+    struct expired_jobs jobs; /* the source sends the renewed ones, because they have changed */
     arena_init(&arena);
     if (err == OK)
         err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
@@ -71,7 +71,7 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
         err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs, why);
     if (err == OK) {
         sink_sub(sink, proofs);
-        sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs));
+        sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
         sink->run.state.floor = floor;
     }
     arena_done(&arena);

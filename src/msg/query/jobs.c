@@ -97,6 +97,7 @@ struct job_page_search {
     struct job_source source;
     const struct msg_jobs_query *query;
     struct msg_proven proven;
+    struct floor floor;
     struct msg_delete_jobs *ret;
     struct msg_delete_job *items; /* in the arena; becomes ret->items */
     uint32_t capacity, examined;
@@ -124,6 +125,7 @@ static struct msg_delete_job describe(const struct job_page_search *listing, con
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= listing->proven.purged;
+        item.is_old = row->ended_index <= listing->floor.requested;
         item.is_confirmed = is_confirmed(listing->query, row);
     }
     return item;
@@ -248,6 +250,9 @@ static uint64_t settled_index(const struct job_page_search *listing)
 static enum err find_candidates(struct job_page_search *listing)
 {
     uint8_t list = listing->query->list;
+    if (list == MSG_JOBS_HELD)
+        return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
+
     enum err err = OK;
     if (list != MSG_JOBS_UNAPPLIED)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
@@ -314,6 +319,8 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
         err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, NULL);
+    if (err == OK)
+        err = slot_read_floor(msg->store, snapshot, query->slot, &listing.floor, NULL);
     if (err == OK)
         err = list_jobs(&listing);
     store_snapshot_free(msg->store, snapshot);
@@ -420,22 +427,25 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
 /* The first delete record or change of an ended job above a log index. */
 struct first_entry {
     uint64_t index;             /* 0: there is none */
-    uint64_t job_index, job_ms; /* of the first job, and when it began; 0: there is no such job */
+    uint64_t job_index, job_ms; /* of the first job, and since when it waits; 0: there is no such job */
+    uint64_t above;             /* that log index */
 };
 
-static bool take_first_job(void *arg, const struct job_entry *entry)
+/* A job waits since it began. But if only a later change is open, such as a renewal after years, it waits since then. */
+static bool take_first_job(void *arg, const struct row_delete_job *row)
 {
-    *(struct first_entry *)arg = (struct first_entry){entry->number, entry->number, MAX(entry->began_ms, 1)};
+    struct first_entry *first = arg;
+    first->index = first->job_index = row->changed_index;
+    first->job_ms = MAX(row->ended_index > first->above ? row->began_ms : row->changed_ms, 1);
     return false;
 }
 
 static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
-    *ret = (struct first_entry){0};
+    *ret = (struct first_entry){.above = index};
     if (index == UINT64_MAX)
         return OK;
-    enum err err =
-        store_visit_jobs(source.store, source.snapshot, source.slot, jobs_changed_after(index), take_first_job, ret);
+    enum err err = walk_ended((struct ended_walk){source, take_first_job, .arg = ret}, index);
     if (err != OK)
         return err;
     uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;

@@ -2,8 +2,8 @@
 /*
  * The retention check of a channel: finds the messages that must be deleted now because of the channel's limits or
  * their own ttls, and the time of the next check. A check reads only a few rows: counts and bytes come from running
- * totals, ages from a binary search, and ttls from the ttl index. The dry run of a rule makes the same plan, and counts
- * its messages.
+ * totals, ages from a binary search, and ttls from the ttl index. The dry runs of a rule and of lifting a hold make the
+ * same plan, and count its messages.
  */
 #include "msg/retention.h"
 
@@ -443,21 +443,20 @@ struct next_ttls {
     struct channel channel;
 };
 
-static void find_next_ttls(struct checker *checker, struct channel after, struct next_ttls *ret)
+static void find_next_ttls(const struct view *view, struct channel after, struct arena *arena, struct next_ttls *ret)
 {
-    const struct view *view = &checker->view;
-    ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, checker->arena, &ret->channel);
+    ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, arena, &ret->channel);
 }
 
-static bool may_have_ttls(struct checker *checker, struct next_ttls *next)
+static bool may_have_ttls(const struct view *view, struct arena *arena, struct next_ttls *next)
 {
-    struct channel channel = checker->view.channel;
+    struct channel channel = view->channel;
     if (next->err != OK)
         return next->err != ERR_NOT_FOUND;
     if (channel.type != next->channel.type ? channel.type < next->channel.type
                                            : bytes_compare(channel.id, next->channel.id) < 0)
         return false;
-    find_next_ttls(checker, channel, next);
+    find_next_ttls(view, channel, arena, next);
     return true;
 }
 
@@ -469,14 +468,14 @@ static enum err scan(struct checker *checker, struct why *why)
         store_iter_channels(view->store, view->snapshot, view->slot, -1, BYTES_NONE, checker->query->after);
     store_iter_skip_damaged(iter);
     struct next_ttls next;
-    find_next_ttls(checker, checker->query->after, &next);
+    find_next_ttls(view, checker->query->after, checker->arena, &next);
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && store_iter_next(iter); rows++) {
         struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), 0);
         view->channel = item->due.channel;
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = check_channel(checker, item, may_have_ttls(checker, &next), why);
+        err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next), why);
         ret->count -= item->due.due_ms == MSG_NEVER && !item->is_damaged;
         if (rows == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
@@ -556,6 +555,141 @@ static enum err count_channels(struct view *view, const struct msg_rules_query *
     return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
 }
 
+/* ---- the dry run of lifting a hold --------------------------------------------------------------- */
+struct lift_count {
+    struct view *view;
+    const struct msg_rules_query *query;
+    struct arena *arena;
+    struct msg_rules *ret;
+    struct selection filter; /* of the hold */
+    struct holds others;     /* the holds that stay */
+    uint32_t ttls;           /* the ttl rows that this query has read */
+};
+
+/* The expired ttls of one channel. */
+struct ttl_count {
+    struct lift_count *lift;
+    uint64_t through_seq; /* the limits delete the messages up to this seq, so they are counted already */
+    uint64_t messages;
+    uint64_t last_ms;     /* when the previous row expires */
+    uint64_t stop_ms;     /* when the first row that was left for the next query expires; 0: there is none */
+    struct range deleted; /* the deleted range that was found last */
+    enum err err;
+    struct why *why;
+};
+
+static bool count_ttl(void *arg, const struct row_ttl *row)
+{
+    struct ttl_count *count = arg;
+    struct lift_count *lift = count->lift;
+    if (row->expires_ms >= lift->query->now_ms)
+        return false;
+
+    /* The next query continues at a time, so rows with the same time stay together. */
+    if (lift->ttls >= SCAN_ROWS && row->expires_ms != count->last_ms) {
+        count->stop_ms = row->expires_ms;
+        return false;
+    }
+    lift->ttls++;
+    count->last_ms = row->expires_ms;
+
+    /* The index keeps the rows of deleted messages. */
+    bool is_gone =
+        row->seq <= count->through_seq || (row->seq >= count->deleted.start && row->seq <= count->deleted.end);
+    if (!is_gone)
+        count->err = view_find_deleted_range(lift->view, row->seq, &is_gone, &count->deleted, count->why);
+    count->messages += !is_gone;
+    return count->err == OK;
+}
+
+/* Counts what check_channel would delete in the view's channel, whose row is loaded. Like count_channel, it ignores the
+ * delay for imports. `place` says what earlier queries have counted there. */
+static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,
+                                     struct why *why)
+{
+    struct view *view = lift->view;
+    struct msg_rules *ret = lift->ret;
+    if (!selection_has_channel(&lift->filter, view->channel) || holds_covering(&lift->others, view->channel) != NULL)
+        return OK;
+
+    struct limits_plan plan = {.view = view,
+                               .now_ms = lift->query->now_ms,
+                               .limits = retention_of(&ret->rules, view->channel, own_limits(&view->row)),
+                               .restored_ms = ret->rules.restored_ms};
+    if (retention_is_none(&plan.limits) && !reads_ttls)
+        return OK;
+
+    uint64_t messages = 0;
+    enum err err = view_load_bounds(view, why);
+    if (err == OK)
+        err = make_plan(&plan, why);
+    if (err == OK && place.from_ms == 0 && view->first_seq != 0 && plan.through_seq >= view->first_seq)
+        err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages, &(uint64_t){0}, why);
+
+    struct ttl_count ttls = {.lift = lift, .through_seq = plan.through_seq, .why = why};
+    if (err == OK && reads_ttls && plan.through_seq < view->last_seq) {
+        err =
+            store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, place.from_ms, count_ttl, &ttls);
+        err = err == OK ? ttls.err : view_fault(view, err, "the index of ttls", 0, why);
+    }
+
+    messages += ttls.messages;
+    ret->messages += messages;
+    ret->channels += messages > 0 && !place.is_counted;
+    ret->ttls = (struct msg_ttl_place){ttls.stop_ms, place.is_counted || messages > 0};
+    return err;
+}
+
+/* Counts the channels after query->after, until it has done the work of one query. */
+static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
+{
+    struct view *view = lift->view;
+    struct msg_rules *ret = lift->ret;
+    const struct selection *filter = &lift->filter;
+    struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
+    struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
+                                                  type_filter_get(filter->channel_type), prefix, lift->query->after);
+    struct next_ttls next;
+    find_next_ttls(view, lift->query->after, lift->arena, &next);
+
+    enum err err = OK;
+    for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
+        view->channel = store_iter_channel(iter);
+        view->exists = true;
+        view->row = *store_iter_channel_row(iter);
+        err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next), (struct msg_ttl_place){0}, why);
+        if (rows == SCAN_CHANNELS || ret->ttls.from_ms != 0)
+            ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
+    }
+
+    enum err done = store_iter_done(iter);
+    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+}
+
+static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
+                             struct msg_rules *ret, struct why *why)
+{
+    const struct holds *holds = &ret->rules.holds;
+    bool exists;
+    uint32_t at = holds_find(holds, query->lifted, &exists);
+    if (!exists)
+        return OK; /* the hold keeps nothing in this slot */
+
+    struct lift_count lift = {.view = view,
+                              .query = query,
+                              .arena = arena,
+                              .ret = ret,
+                              .filter = hold_filter(&holds->items[at]),
+                              .others = holds_without(holds, at, arena)};
+    if (query->ttls.from_ms == 0 || query->after.id.len == 0)
+        return count_lifted_channels(&lift, why);
+
+    /* The previous query has stopped within a channel. */
+    ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
+    enum err err = view_move(view, query->after, why);
+    return err == OK && view->exists ? count_lifted_channel(&lift, true, query->ttls, why) : err;
+}
+
 enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,
                        struct msg_rules *ret, struct why *why)
 {
@@ -567,6 +701,8 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
     err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
     if (err == OK && query != NULL && query->counts)
         err = count_channels(&view, query, arena, ret, why);
+    else if (err == OK && query != NULL && query->lifted.len > 0)
+        err = count_lifted(&view, query, arena, ret, why);
     view_close(&view);
     return err;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Gives all slots of a restored store the state that must be the same in each of them: jobs and the users that they
- * block, the retention rules, and the seq base (STORE_SLOT_SEQ_BASE).
+ * block, the retention rules and legal holds, and the seq base (STORE_SLOT_SEQ_BASE).
  *
  * The slots of a snapshot are read at different times, so a change can be in some slots and not yet in others. These
  * changes are all monotonic: a job begins and may be cancelled, a block ends, a revision rises. So the most advanced
@@ -126,7 +126,8 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
     row.blocks = job->blocks;
     if (job->is_cancelled && row.state == DELETE_JOB_RUNNING)
         row.state = DELETE_JOB_CANCELLED;
-    if (row.blocks != old->blocks || row.state != old->state)
+    row.awaits_lift = old->awaits_lift && !job->is_cancelled;
+    if (row.blocks != old->blocks || row.state != old->state || row.awaits_lift != old->awaits_lift)
         put_job(spread, old, row);
 }
 
@@ -211,8 +212,56 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
     return store_write(spread->store, spread->batch, false, why);
 }
 
-enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct msg_spread_result *ret,
-                    struct why *why)
+static enum err check_hold(const struct holds *holds, struct bytes name, struct why *why)
+{
+    bool exists;
+    (void)holds_find(holds, name, &exists);
+    if (exists)
+        return why_set(why, ERR_CONFLICT, "the sources already have a legal hold '%.*s': give --hold another name",
+                       (int)name.len, (const char *)name.data);
+    if (holds->count == HOLDS_MAX)
+        return why_set(why, ERR_CONFLICT,
+                       "the sources have %d legal holds, and no more are allowed: without --hold, only these protect "
+                       "their channels",
+                       HOLDS_MAX);
+    return OK;
+}
+
+enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why)
+{
+    if (hold.len == 0)
+        return OK;
+
+    struct arena arena;
+    struct retention_rules rules;
+    arena_init(&arena);
+    enum err err = rules_read(store, NULL, 0, &arena, &rules, why);
+    if (err == OK)
+        err = check_hold(&rules.holds, hold, why);
+    arena_done(&arena);
+    return err;
+}
+
+/* Adds a hold on all channels to the newest rules. Every slot then has it before the node applies its first entry. */
+static enum err add_hold(struct spread *spread, struct bytes name, struct why *why)
+{
+    struct retention_rules *rules = &spread->rules;
+    enum err err = check_hold(&rules->holds, name, why);
+    if (err != OK)
+        return err;
+
+    rules->revision++;
+    const struct hold hold = {.name = name,
+                              .reason = bytes_of_string("set by lethed restore --hold"),
+                              .set_ms = spread->now_ms,
+                              .revision = rules->revision};
+    assert(hold_check(&hold, NULL) == OK);
+    rules->holds = holds_with(&rules->holds, &hold, &spread->arena);
+    return OK;
+}
+
+enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
+                    struct msg_spread_result *ret, struct why *why)
 {
     struct spread spread = {.store = store, .batch = store_batch_new(store), .by_id = map_new(), .now_ms = now_ms};
     struct arena scratch;
@@ -230,6 +279,8 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);
+    if (err == OK && hold.len > 0)
+        err = add_hold(&spread, hold, why);
     for (; err == OK && spread.slot < slot_count; spread.slot++) {
         err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
         arena_clear(&scratch);

@@ -15,7 +15,8 @@
  *
  * The floor of requested deletes also removes the jobs that ended up to it. So the floors pass an old job even if no
  * record follows it. Otherwise a slot without deletes would keep its jobs forever. But a job stays, even with
- * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate.
+ * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate. A job that
+ * a legal hold has stopped is renewed instead (msg/apply/jobs.c).
  *
  * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
  * is old.

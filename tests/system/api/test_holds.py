@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Legal holds: what they refuse, who learns what, jobs that meet them, and expiry afterwards."""
 import os
+import time
 
-from tests.lib import Daemon, check, equal, wait_job, wait_until
+from tests.lib import LETHECTL, Daemon, check, equal, wait_job, wait_until
+from tests.lib.guides import in_terminal
 
 from .lib import Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
@@ -173,6 +175,49 @@ def test_expiry_waits_and_catches_up(_daemon):
         equal(client.get("/v1/alarms", expect=200).json["alarms"], [])
         lift(client)
         wait_until(lambda: (seqs(client.page(HELD)), seqs(client.page(by_rule))) == ([], [5]), 60, "expiry catches up")
+
+
+def test_the_dry_run_of_a_lift_counts_what_is_deleted(_daemon):
+    with Daemon() as daemon:
+        client = Client(daemon)
+
+        def sizes():
+            listed = client.get("/v1/channels?limit=1000", expect=200).json["channels"]
+            return {one["channel_id"]: one["message_count"] for one in listed}
+
+        def send(name, count, **members):
+            for first in range(0, count, 500):
+                messages = [{"payload": "x", **members}] * min(500, count - first)
+                client.post(path_of((2, name)) + "/messages:batch", {"messages": messages}, expect=200)
+
+        hold(client)
+        hold(client, "other", channel_id="sales-twice")
+        old = int(time.time() - 7200) * 1000
+        client.ask("PUT", "/v1/retention/hour", {"channel_prefix": "sales-age", "max_age": "1h"}, expect=200)
+        send("sales-age", 4, timestamp=old)
+        send("sales-age", 2, timestamp=old, ttl="1s")
+        send("sales-age", 1)
+        for second in range(6):  # more ttls than one query reads
+            send("sales-ttl", 500, timestamp=old + 1000 * second, ttl="1s")
+        send("sales-ttl", 1, ttl="1d")
+        send("sales-limit", 10)
+        client.ask("PUT", path_of((2, "sales-limit")) + "/retention", {"max_messages": 3}, expect=200)
+        send("sales-twice", 5, timestamp=old, ttl="1s")
+        send("sales-plain", 5)
+
+        before = sizes()
+        tried = client.delete(HOLDS + "/case?dry_run=true", expect=200).json
+        equal((tried["dry_run"], tried["messages"], tried["channels"]), (True, 6 + 3000 + 7, 3))
+        equal(client.delete(HOLDS + "/other?dry_run=true", expect=200).json["messages"], 0)
+        client.delete(HOLDS + "/none?dry_run=true", expect=404)
+
+        said = "would delete 3,013 messages in 3 channels"
+        check(said in lethectl(daemon, "lethectl hold lift case --dry-run")[1], "the dry run has no count")
+        code, asked = in_terminal([LETHECTL, "hold", "lift", "case", "--reason", "r", "--server", daemon.address])
+        check(code == 0 and said in asked, asked)
+
+        wait_until(lambda: sum(sizes().values()) <= sum(before.values()) - tried["messages"], 60, "expiry catches up")
+        equal(sizes(), before | {"sales-age": 1, "sales-ttl": 1, "sales-limit": 3})
 
 
 def test_holds_move_with_an_export(_daemon):

@@ -165,6 +165,7 @@ def test_token_for_a_prefix(_daemon):
             "/v1/channels?channel_type=2&channel_prefix=r",
             "/v1/deletes",
             "/v1/deletes?channel_type=2&channel_prefix=r",
+            "/v1/deletes?channel_prefix=room-",
             "/v1/deletes?channel_type=2&channel_id=other",
             "/v1/jobs/1-1-1",
             "/v1/jobs/members-1",

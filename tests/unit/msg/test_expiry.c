@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Rules, ttls and idle channels: what is planned, and which plans lose their effect. */
+#include <stdio.h>
+
 #include "msg/retention.h"
 #include "rig.h"
 #include "store/layout.h"
@@ -293,6 +295,116 @@ START_TEST(a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others)
 }
 END_TEST
 
+/* ---- the dry run of lifting a hold -------------------------------------------------------------- */
+
+/* Sets a rule for the channels "room-1*", and the first holds of "a-other" (on "room-2*") and "case" (on "room-*"). */
+static void set_holds(struct rig *rig, uint64_t revision, struct retention limits, uint32_t holds_count)
+{
+    const struct bytes reason = bytes_of_string("r");
+    const struct retention_rule rule = {.name = reason, .channel_prefix = bytes_of_string("room-1"), .limits = limits};
+    const struct hold holds[] = {
+        {.name = bytes_of_string("a-other"), .channel_prefix = bytes_of_string("room-2"), .reason = reason},
+        {.name = bytes_of_string("case"), .channel_prefix = bytes_of_string("room-"), .reason = reason}};
+    const struct command command = {.kind = COMMAND_RULES,
+                                    .rules = {{revision, 0, &rule, 1, {holds, holds_count}}, true}};
+    msg_result_free(rig_apply(rig, 0, &command));
+}
+
+/* Sends messages with and without ttls, deletes some, and may give the channel a limit of its own. */
+static void fill_at_random(struct rig *rig, struct rng *rng, const char *name, uint32_t count)
+{
+    static const uint32_t ttls[] = {0, 1, 1, 2, 1000000};
+    for (uint32_t i = 0; i < count; i++) {
+        struct message_body message = message_from("text", "ann", NULL);
+        message.expire_s = ttls[rng_below(rng, ARRAY_LEN(ttls))];
+        rig->time_ms += rng_below(rng, 2);
+        ck_assert_ok(rig_append(rig, name, message).err);
+        if (rng_below(rng, 8) == 0)
+            rig_delete(rig, name, i + 1, i + 1);
+    }
+
+    const struct command limit = {.kind = COMMAND_SET_RETENTION,
+                                  .set_retention = {.channel = channel_of(name), .max_bytes = 12}};
+    if (count < 10 && rng_below(rng, 4) == 0)
+        msg_result_free(rig_apply(rig, 0, &limit));
+}
+
+static struct msg_rules count_lifted(struct rig *rig, uint64_t now_ms)
+{
+    struct msg_rules_query query = {.lifted = bytes_of_string("case"), .now_ms = now_ms};
+    struct msg_rules sum = {.messages = 0}, part;
+    bool has_stopped_in_channel = false;
+    rig_flush(rig);
+    do {
+        ck_assert_ok(msg_get_rules(rig->msg, 0, &query, &rig->arena, &part, why));
+        sum.messages += part.messages;
+        sum.channels += part.channels;
+        query.after = part.next;
+        query.ttls = part.ttls;
+        has_stopped_in_channel |= part.ttls.from_ms != 0;
+    } while (part.next.id.len > 0);
+    ck_assert(has_stopped_in_channel);
+    return sum;
+}
+
+/* Does the leader's work for a channel until nothing is due. Returns the number of deleted messages. */
+static uint64_t expire(struct rig *rig, const char *name, uint64_t now_ms)
+{
+    const struct msg_due due = {.channel = channel_of(name)};
+    const struct msg_expired_query query = {.now_ms = now_ms, .channels = &due, .count = 1};
+    struct msg_expired found;
+    uint64_t deleted = 0;
+    do {
+        rig_flush(rig);
+        ck_assert_ok(msg_find_expired(rig->msg, &query, &rig->arena, &found, why));
+        for (uint32_t i = 0; i < found.channels[0].commands_count; i++) {
+            struct msg_result *result = rig_apply(rig, 0, &found.channels[0].commands[i]);
+            deleted += result->deleted.deleted_count;
+            msg_result_free(result);
+        }
+        if (found.drops.count > 0)
+            msg_result_free(rig_apply(rig, 0, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found.drops}));
+    } while (found.channels[0].commands_count > 0 || found.drops.count > 0);
+    return deleted;
+}
+
+/* There are more channels, and in one of them more ttls, than one query reads. */
+START_TEST(lifting_a_hold_counts_each_message_once)
+{
+    enum { CHANNELS = 400 };
+    static const struct retention limits[] = {
+        {.max_messages = 3}, {.max_age_ms = DAY_MS}, {.max_idle_ms = 1000}, {.max_bytes = 9}};
+    static char names[CHANNELS][16];
+    struct rig rig;
+    struct rng rng = rng_of(1);
+
+    for (size_t round = 0; round < ARRAY_LEN(limits); round++) {
+        begin(&rig);
+        for (uint32_t i = 0, number = 300; i < CHANNELS; i++) {
+            do
+                (void)snprintf(names[i], sizeof(names[i]), "room-%u", number++);
+            while (rig_slot(channel_of(names[i])) != 0);
+            number += i % 2 * 7;
+            fill_at_random(&rig, &rng, names[i], i == 0 ? 5000 : 1 + (uint32_t)rng_below(&rng, 8));
+        }
+        set_holds(&rig, 1, limits[round], 2);
+        uint64_t now_ms = rig.time_ms + UINT64_C(2) * DAY_MS;
+        struct msg_rules counted = count_lifted(&rig, now_ms);
+
+        set_holds(&rig, 2, limits[round], 1);
+        uint64_t messages = 0, channels = 0;
+        for (uint32_t i = 0; i < CHANNELS; i++) {
+            uint64_t deleted = expire(&rig, names[i], now_ms);
+            messages += deleted;
+            channels += deleted > 0;
+        }
+        ck_assert_uint_eq(counted.messages, messages);
+        ck_assert_uint_eq(counted.channels, channels);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
 Suite *suite_expiry(void)
 {
     return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_forgotten_channel_leaves_no_ttls,
@@ -300,5 +412,5 @@ Suite *suite_expiry(void)
                       a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
                       a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
                       a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
-                      a_damaged_ttl_does_not_keep_later_messages);
+                      a_damaged_ttl_does_not_keep_later_messages, lifting_a_hold_counts_each_message_once);
 }

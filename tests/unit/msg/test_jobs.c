@@ -282,10 +282,45 @@ START_TEST(a_block_ends_with_the_last_job_that_has_it)
 }
 END_TEST
 
+static void raise_floor(uint32_t slot)
+{
+    const struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]};
+    msg_result_free(rig_apply(&rig, slot, &command));
+}
+
+/* Both jobs have ended as held in this slot. Job 1 is then cancelled, because it still runs in another. */
+START_TEST(a_cancelled_job_is_not_renewed)
+{
+    rig_open_memory(&rig);
+    for (int i = 0; i < 2; i++) {
+        begin(0, i, name_of("user", i), false);
+        step(0, DELETE_JOB_SPREAD, i);
+        step(0, DELETE_JOB_END_HELD, i);
+    }
+    step(0, DELETE_JOB_CANCEL, 1);
+    prove(0, rig.index[0], rig.index[0]);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_HELD}), 2);
+
+    rig.time_ms += 1000000;
+    uint64_t renewed_ms = rig.time_ms;
+    raise_floor(0);
+    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_HELD}), 1);
+    ck_assert(bytes_is_equal(all_jobs(rig.msg, 0, &rig.arena).items[0].job, name_of("job", 0)));
+
+    /* No alarm may say that the job has waited since it began. */
+    struct msg_unproven unproven;
+    ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
+    ck_assert_uint_eq(unproven.job_ms, renewed_ms);
+    (void)rig_check(&rig, 0);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_jobs(void)
 {
     return UNIT_SUITE("jobs", 60, only_running_jobs_take_a_place, the_names_of_running_jobs_are_limited,
                       more_slots_allow_fewer_jobs, slots_share_the_users_of_a_job, slots_share_their_rules,
                       a_node_refuses_large_jobs_if_its_slots_have_too_many_names, each_user_of_a_job_is_found,
-                      lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it);
+                      lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it,
+                      a_cancelled_job_is_not_renewed);
 }
