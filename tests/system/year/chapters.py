@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The large events in the life of the cluster. The operator follows the guides. Each takes one day or more."""
+import json
 import os
+import shutil
 import ssl
 
-from tests.lib import BUILD, NEXT, PATIENCE, check, equal, wait_until
-from tests.lib.guides import blocks_of
+from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
+from tests.lib.guides import YOURS, blocks_of
 
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
 SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
@@ -211,6 +213,22 @@ def absence(life):
     with life.day("the node returns"):
         node.turn_on()
         life.wait_healthy()
+
+
+def read_an_old_backup(life):
+    """A court asks for a message that has expired since yesterday's backup. The guide is followed from step 1 on."""
+    site, spare = life.site, os.path.join(life.folder, "court")
+    os.mkdir(spare)
+    site.tool("lethectl", "send", "3/sales-1", "the offer", "--from-uid", "ann", "--ttl", "12h")
+    site.tool("lethectl", "backup", "--file", os.path.join(spare, "old.full"))
+    life.ordinary_day()
+    wait_until(lambda: "the offer" not in site.tool("lethectl", "get", "3/sales-1")[1], PATIENCE, "it expires", 0.2)
+
+    steps = "".join(blocks_of("read-an-old-backup.md", "sh")[1:]).replace(":5002", f":{free_port()}")
+    site.type_in(YOURS, f"cd {spare}\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{steps}")
+    with open(os.path.join(spare, "sales.ndjson"), encoding="utf-8") as file:
+        equal([json.loads(line)["payload"] for line in file], ["the offer"], "the export of the old backup")
+    shutil.rmtree(spare)
 
 
 def wrong_delete(life):

@@ -507,6 +507,15 @@ class Tenant:
         """The guide says to repeat these commands if they fail."""
         self.until(lambda: self.life.site.tool("lethectl", *words), f"lethectl {words[:2]} succeeds")
 
+    def ask_as_operator(self, *words):
+        """Returns the JSON of a command that changes nothing. While a node is away, `job list` prints its list and
+        then fails, because it lacks the jobs of that node."""
+
+        def output():
+            return self.life.site.tool("lethectl", *words, "-o", "json", may_fail=True)[1]
+
+        return json.loads(self.until(output, f"lethectl {words[:2]} answers"))
+
     def follow_hold(self):
         if self.hold and self.life.today > self.hold.last_day:
             self.lift_hold()
@@ -523,9 +532,21 @@ class Tenant:
         self.counts["hold"] += 1
 
     def lift_hold(self):
-        """Erasures are not repeated by themselves, so the team has kept its own list."""
+        """Erasures are not repeated by themselves. The cluster lists their jobs, and the team knows their users."""
         hold, self.hold = self.hold, None
+
+        def are_listed():
+            listed = self.ask_as_operator("job", "list", "--state", "held")["jobs"]
+            return {stopped.id for stopped in hold.erasures} <= {job["id"] for job in listed}
+
+        self.until(are_listed, f"the jobs that {hold.name} has stopped are listed")
+
+        # Messages can become due during the dry run, and a channel may exceed max_messages a little.
+        counted = self.ask_as_operator("hold", "lift", hold.name, "--dry-run")["messages"]
         hold.room.is_held = False
+        due = len(hold.room.messages) - len(hold.room.certain())
+        surely_due = sum(0 < message.due < time.time() - LIMIT_S for message in hold.room.messages.values())
+        check(surely_due <= counted <= due, f"the dry run of {hold.name} counts {counted} of {due} due messages")
 
         def is_lifted():
             self.life.site.tool("lethectl", "hold", "lift", hold.name, "--reason", "settled", "--yes", may_fail=True)
