@@ -245,8 +245,11 @@ static void print_report(const struct arguments *arguments, const struct restore
                "repeat them.\n",
                report->spread.jobs_cancelled);
     printf("The new cluster has the identity %s. Each channel skips at least %" PRIu64 " seqs.\n"
-           "Next, start one node with this data directory, and the others with empty ones. Then erase the data\n"
-           "directories of all old nodes: no certificate covers them.\n",
+           "If the old cluster still serves, do not start this directory as one of its nodes. A node that has lost\n"
+           "its data needs no restore: start it empty, and it gets its data from the others.\n"
+           "To replace the old cluster, stop all its nodes, and move their data directories aside. Then start one\n"
+           "node with this directory, and the others with empty ones. Keep the old directories until you have\n"
+           "checked the result and made a backup. Erase them after that: no delete or certificate covers them.\n",
            cluster_identity_text(&target->cluster).text, report->spread.seq_base);
 }
 

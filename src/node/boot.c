@@ -299,8 +299,8 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
     if (applied.index < boot->base.index && boot->install.kind != RAFT_FULL)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "slot %u: the disk has lost the rows up to index %" PRIu64
-                       ", at which the log begins: empty the data directory and start the node again, so that it is "
-                       "replaced",
+                       ", at which the log begins: if the other nodes serve, move the data directory aside and "
+                       "start again; otherwise use 'lethed restore'",
                        slot, boot->base.index);
     struct promise_row promise;
     promise_get(store_promise(node->store), slot, &promise);

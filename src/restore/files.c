@@ -276,9 +276,9 @@ enum err restore_check_dir(const char *dir, struct why *why)
     enum err err = file_list(dir, &names, why);
     for (size_t i = 0; err == OK && i < names.count; i++)
         if (strcmp(names.items[i], "lost+found") != 0 && strcmp(names.items[i], STORE_UNFINISHED) != 0)
-            err =
-                why_set(why, ERR_BAD_PARAMETER,
-                        "'%s' is not empty, it contains '%s': empty it, or name a new directory", dir, names.items[i]);
+            err = why_set(why, ERR_BAD_PARAMETER,
+                          "'%s' is not empty, it contains '%s': move its contents aside, or name a new directory", dir,
+                          names.items[i]);
     file_names_done(&names);
     return err == ERR_NOT_FOUND ? OK : err;
 }

@@ -14,7 +14,7 @@
 
 /* The advice that ends each error message about lost acknowledged data. */
 #define STORE_RESYNC                                                                                                   \
-    "empty the data directory and start again, but only if the other nodes serve; otherwise use 'lethed restore'"
+    "if the other nodes serve, move the data directory aside and start again; otherwise use 'lethed restore'"
 /* The beginning of each error message about a write-ahead log that is damaged, cut or missing. */
 #define STORE_LOST_WAL "the disk has lost a part of the write-ahead log (db/*.log): "
 

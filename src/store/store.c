@@ -517,7 +517,7 @@ static enum err open_identity(struct store *store, struct store_options *options
     if (err != OK || engine->ops->has_promise(engine))
         return err;
     if (!options->accept_short_log)
-        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: restore it, or " STORE_RESYNC,
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: put it back, or, " STORE_RESYNC,
                        engine->name);
     return OK; /* open_all creates a new promise file, after it has set STORE_SLOT_SUSPECT in all slots */
 }
@@ -586,7 +586,7 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
     if (is_unfinished)
         return why_set(why, ERR_BAD_CONFIG,
                        "a restore into '%s' has not ended. If it was interrupted, "
-                       "empty the directory and run it again",
+                       "move the directory aside and run it again",
                        options->dir);
 
     bool is_wal_intact = true;

@@ -26,8 +26,8 @@ enum err probe_check(const struct node *node, const char *name, const char *at, 
     uint32_t level = node->membership->table.feature_level;
     if (!found->is_answered) {
         return why_set(why, ERR_CONFLICT,
-                       "no node answers at '%.100s' (%s): start node %s first, with an empty data directory", at,
-                       found->text, name);
+                       "no node answers at '%.100s' (%s): start node %s first, and check its address", at, found->text,
+                       name);
     }
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
@@ -48,14 +48,13 @@ enum err probe_check(const struct node *node, const char *name, const char *at, 
     if (found->slot_count != node->groups_count) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has %u slots, the cluster has %u: give it the cluster's "
-                       "'cluster.slot_count' and an empty data directory",
+                       "'cluster.slot_count', and move its data directory aside",
                        name, found->slot_count, node->groups_count);
     }
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
-                       "node %s has data of another cluster, %s: start it with an empty data "
-                       "directory, after an "
-                       "export if its messages are needed",
+                       "node %s has data of another cluster, %s: to add it, stop it, move its data directory "
+                       "aside, and start it",
                        name, cluster_identity_text(&found->identity).text);
     }
     return OK;

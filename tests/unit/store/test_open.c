@@ -298,7 +298,7 @@ START_TEST(log_behind_its_promise_is_refused)
         fixture_close(&f);
         if (cases[i].refused) {
             assert_refused(&f, ERR_LOG_TOO_SHORT, "slot 63");
-            ck_assert(strstr(f.why.text, "only if the other nodes serve") != NULL);
+            ck_assert(strstr(f.why.text, "if the other nodes serve, move") != NULL);
             f.options.accept_short_log = true;
         }
         assert_ok(fixture_try(&f));
@@ -337,7 +337,7 @@ START_TEST(a_database_without_promise_file_or_the_reverse_is_refused)
     promise(&f, 63, 6, 2, 20, 5);
     fixture_close(&f);
     remove_promise(&f);
-    assert_refused(&f, ERR_LOG_TOO_SHORT, "restore it, or empty the data directory");
+    assert_refused(&f, ERR_LOG_TOO_SHORT, "put it back, or, if the other nodes serve, move the data");
     f.options.accept_short_log = true;
     assert_ok(fixture_try(&f));
     fixture_close(&f);
@@ -381,7 +381,7 @@ START_TEST(an_interrupted_creation_is_repeated)
     forget_identity(&f);
     fixture_close(&f);
     assert_refused(&f, ERR_LOG_TOO_SHORT, "promise file is not");
-    ck_assert(strstr(f.why.text, "only if the other nodes serve") != NULL);
+    ck_assert(strstr(f.why.text, "if the other nodes serve, move") != NULL);
     fixture_done(&f);
 }
 END_TEST
