@@ -3145,7 +3145,7 @@ components:
         node_removed: '503: this node was removed from the cluster'
         new_data_directory: '503: the cluster knows this node with a different data directory'
         old_data_directory: '503: this node''s data directory is an outdated copy'
-        cluster_replaced: '503: a restore has replaced this node''s cluster: see ''lethectl alarm list'''
+        cluster_replaced: '503: a restore has made two clusters, and this node has stopped: see ''lethectl alarm list'''
         too_stale: '503: this node''s replica is behind, or may have missed deletes'
         proven_lost: '503: another leader replaced the command before it was committed'
         unready: '503: this replica is not ready to serve requests'

@@ -8,7 +8,7 @@
 enum lethed_exit {
     LETHED_OK = 0,
     LETHED_CANNOT_START = 1, /* the node could not start, or a subcommand failed */
-    LETHED_BAD_CONFIG = 2,   /* wrong file, environment or flags; nothing was changed */
+    LETHED_BAD_CONFIG = 2,   /* wrong file, environment or flags, or a restore beside its old cluster */
     LETHED_FATAL = 70        /* failed write, damaged data or hung stop: read the log before a restart */
 };
 

@@ -22,7 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000, STOP_GRACE_MS = 15000 };
+enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000, ASKING_MS = 100, STOP_GRACE_MS = 15000 };
 
 /* The options of the allocator jemalloc, which reads this variable. Freed memory is kept for up to a minute, so that
  * RocksDB's next memtable reuses the pages of the last one: page faults are expensive in virtual machines
@@ -92,6 +92,8 @@ static void start_again(char **argv)
 
 static void on_fatal(enum err err, const char *text, void *arg)
 {
+    if (err == ERR_REPLACED)
+        _exit(LETHED_BAD_CONFIG); /* only an operator can help, so systemd does not restart the node */
     if (err == ERR_REOPEN) {
         log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
                   LOG_QUOTED(text));
@@ -111,8 +113,19 @@ static void notify_manager(const char *text)
 
 static void wait_for_stop(struct signal_source *signals, struct running *running)
 {
-    enum signal_event event = SIGNAL_NONE;
-    while ((event = signal_wait(signals, REPEATS_MS)) != SIGNAL_STOP) {
+    bool is_announced = false;
+    while (true) {
+        /* A restored node may yet find its old cluster and exit. 'systemctl start' must then fail. */
+        if (!is_announced && !node_is_asking(running->node)) {
+            log_info("lethed", "serving", "http=%s node=%u", http_address(running->http),
+                     (unsigned)node_self(running->node));
+            notify_manager(NOTIFY_READY);
+            is_announced = true;
+        }
+
+        enum signal_event event = signal_wait(signals, is_announced ? REPEATS_MS : ASKING_MS);
+        if (event == SIGNAL_STOP)
+            return;
         log_report_repeats(false);
         if (event != SIGNAL_RELOAD) {
             reload_changed_files(running);
@@ -170,6 +183,21 @@ static void stop(struct running *running)
     mutex_done(&limit.lock);
 }
 
+static enum err start_node(struct running *running, struct node_member *members, struct why *why)
+{
+    setup_members(running->config, members);
+    node_on_fatal(on_fatal, running->argv);
+    struct node_options options = setup_node(running->config, members);
+    enum err err = node_start(&options, &running->node, why);
+    if (err != ERR_WRONG_IDENTITY || !setup_take_cluster(running->config))
+        return err;
+
+    config_view_free(running->config_view);
+    running->config_view = config_view_new(running->config, NULL);
+    options = setup_node(running->config, members);
+    return node_start(&options, &running->node, why);
+}
+
 static int run(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
@@ -192,12 +220,8 @@ static int run(int argc, char **argv, struct config *config)
         err = why_set(&why, ERR_IO, "cannot start the thread of the log");
     if (err == OK && setup_check_files(config, &why) != OK)
         err = ERR_BAD_CONFIG; /* report bad files before the data directory is opened */
-    if (err == OK) {
-        setup_members(config, members);
-        const struct node_options node_options = setup_node(config, members);
-        node_on_fatal(on_fatal, argv);
-        err = node_start(&node_options, &running.node, &why);
-    }
+    if (err == OK)
+        err = start_node(&running, members, &why);
     if (err == OK) {
         struct http_options http_options = setup_http(config);
         http_options.config = running.config_view->values;
@@ -205,8 +229,6 @@ static int run(int argc, char **argv, struct config *config)
         err = http_start(&http_options, running.node, &running.http, &why);
     }
     if (err == OK) {
-        log_info("lethed", "serving", "http=%s node=%u", http_address(running.http), (unsigned)node_self(running.node));
-        notify_manager(NOTIFY_READY);
         wait_for_stop(&signals, &running);
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);

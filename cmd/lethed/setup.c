@@ -2,13 +2,16 @@
 /* Implements setup.h: passes the configuration to the log, node and HTTP modules. */
 #include "setup.h"
 
+#include "base/alloc.h"
 #include "http/http.h"
 #include "http/server/tls.h"
 #include "http/request/tokens.h"
 #include "net/tls.h"
+#include "store/store.h"
 #include "sys/log.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 void setup_log(const struct config *config)
@@ -49,6 +52,30 @@ void setup_members(const struct config *config, struct node_member *members)
         snprintf(members[i].http_address, sizeof(members[i].http_address), "%s",
                  is_self ? http_address_of(config) : "");
     }
+}
+
+bool setup_take_cluster(struct config *config)
+{
+    if (config->members_count > 0)
+        return false;
+
+    struct store_options options;
+    struct store *store = NULL;
+    store_options_init(&options);
+    options.dir = config->data_dir;
+    options.read_only = true;
+    if (store_open(&options, &store, NULL) != OK)
+        return false; /* the caller reports why the node could not open it */
+
+    const struct store_identity *identity = store_identity(store);
+    if (config->sources[CONFIG_OPTION_cluster_id] == CONFIG_DEFAULT) {
+        free((char *)config->cluster_id);
+        config->cluster_id = alloc_string(identity->cluster_id);
+    }
+    if (config->sources[CONFIG_OPTION_slot_count] == CONFIG_DEFAULT)
+        config->slot_count = identity->slot_count;
+    store_close(store);
+    return true;
 }
 
 #define COPY(field, ...) options.field = config->field;

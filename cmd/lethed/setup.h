@@ -10,6 +10,10 @@
 void setup_log(const struct config *config);
 /* Fills members, an array of NODE_MEMBERS_MAX elements, from cluster.members. */
 void setup_members(const struct config *config, struct node_member *members);
+/* For a node without 'cluster.members', such as a spare one that reads a backup: takes 'cluster.id' and
+ * 'cluster.slot_count' from the data directory, unless they are configured. Returns false if the node has members, or
+ * the directory cannot be read. */
+bool setup_take_cluster(struct config *config);
 /* The returned options borrow the strings of config, and the array members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 struct http_options setup_http(const struct config *config);

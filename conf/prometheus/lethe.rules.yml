@@ -279,8 +279,8 @@ groups:
         expr: lethe_alarms{kind=~"cluster_replaced|old_nodes"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "Nodes from before a restore are running: {{ $labels.instance }} has the alarm {{ $labels.kind }}"
-          description: "They refuse all requests, and no delete reaches their data."
+          summary: "A restore has made two clusters, and both are running: {{ $labels.instance }} has the alarm {{ $labels.kind }}"
+          description: "Each may have writes and deletes that the other lacks, so erase nothing. 'lethectl alarm list' says how to keep either."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheoldnodes
       - alert: LetheNodeReplaced
         expr: lethe_alarms{kind="node_replaced"} > 0

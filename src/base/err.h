@@ -62,7 +62,8 @@
     X(REMOVED, "node_removed", REFUSED, "this node was removed from the cluster")                                      \
     X(NEW_DIRECTORY, "new_data_directory", REFUSED, "the cluster knows this node with a different data directory")     \
     X(OLD_DIRECTORY, "old_data_directory", REFUSED, "this node's data directory is an outdated copy")                  \
-    X(REPLACED, "cluster_replaced", REFUSED, "a restore has replaced this node's cluster: see 'lethectl alarm list'")  \
+    X(REPLACED, "cluster_replaced", REFUSED,                                                                           \
+      "a restore has made two clusters, and this node has stopped: see 'lethectl alarm list'")                         \
     X(TOO_STALE, "too_stale", REFUSED, "this node's replica is behind, or may have missed deletes")                    \
     X(PROVEN_LOST, "proven_lost", REFUSED, "another leader replaced the command before it was committed")              \
     X(UNREADY, "unready", REFUSED, "this replica is not ready to serve requests")                                      \

@@ -42,6 +42,8 @@ void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t la
     };
     memcpy(ret->nonce, net->nonce, sizeof(ret->nonce));
     memcpy(ret->name, net->name, NAME_SIZE);
+    if (net->events.get_standing != NULL)
+        ret->standing = net->events.get_standing(net->events.arg);
     if (to != NULL)
         memcpy(ret->to_name, to->name, NAME_SIZE);
 }
@@ -149,12 +151,12 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
     return OK;
 }
 
-bool net_greet_is_successor(const struct net_link *link, const struct hello *hello)
+bool net_greet_is_relative(const struct net_link *link, const struct hello *hello)
 {
     const struct net *net = link->net;
     bool is_authentic = net->tls == NULL || net_tls_check(net->tls, link->session, hello->name, NULL) == OK;
     return is_authentic && bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id)) &&
-           cluster_identity_replaces(&hello->identity, &net->identity);
+           cluster_identity_is_relative(&hello->identity, &net->identity);
 }
 
 /* Refuses a peer that has data of another cluster. An empty data directory belongs to no cluster, so it passes. */
@@ -163,20 +165,15 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
     const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
     if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
         return OK;
-    if (cluster_identity_replaces(own, theirs)) {
-        (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "a restore has replaced the cluster of node %s: start that node with an empty data directory",
-                      hello->name);
-        return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
-    }
-    if (cluster_identity_replaces(theirs, own)) { /* it may be a spare node, so give no advice */
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s belongs to a cluster that was restored from that of node %s",
-                      hello->name, net->name);
+    if (cluster_identity_is_relative(own, theirs)) { /* a handshake cannot tell which is right, so give no advice */
+        bool is_later = cluster_identity_is_later(theirs, own);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "a restore has put node %s into another cluster than node %s",
+                      is_later ? hello->name : net->name, is_later ? net->name : hello->name);
         return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
     (void)why_set(why, ERR_WRONG_IDENTITY,
-                  "node %s has data of the cluster %s, node %s of the cluster %s: start one of "
-                  "them with an empty data directory, after an export if its messages are needed",
+                  "node %s has data of the cluster %s, node %s of the cluster %s: stop the wrong one, move its data "
+                  "directory aside, and start it",
                   hello->name, cluster_identity_text(theirs).text, net->name, cluster_identity_text(own).text);
     return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
@@ -192,7 +189,7 @@ static bool continues(const struct net_peer *peer, uint64_t met, const struct he
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
 
-#define START_EMPTY "start it with the newest one, or with an empty one so that it is replaced"
+#define START_EMPTY "start it with the newest one, or move this one aside so that the node is replaced"
 
 /* Checks that the peer has the data directory that this node knows, and not an old copy of it. */
 static enum err check_identity(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
@@ -283,8 +280,8 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
 {
     if (peer == NULL && net_is_removed(net, hello->node)) {
         (void)why_set(why, ERR_REMOVED,
-                      "node %u was removed from the cluster: to use this machine again, start it with an empty data "
-                      "directory, and add it unless a member has its name",
+                      "node %u was removed from the cluster: to use this machine again, move its data directory aside, "
+                      "start it, and add it unless a member has its name",
                       (unsigned)hello->node);
         return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
@@ -311,12 +308,12 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
     *ret_peer = peer;
     enum err err = check_certificate(link, hello, why);
-    /* An old node is reported even if it expects another name here: a restore may rename the nodes. */
-    bool is_old_node = err == OK && cluster_identity_replaces(&net->identity, &hello->identity);
+    /* A relative is reported even if it expects another name here: a restore may rename the nodes. */
+    bool is_relative = err == OK && cluster_identity_is_relative(&net->identity, &hello->identity);
     if (err == OK)
         err = check_compatible(net, hello, expected, why);
     bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
-    if ((err == OK || is_old_node) && is_call && !is_peer_blank && net->events.on_called != NULL)
+    if ((err == OK || is_relative) && is_call && !is_peer_blank && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
     if (err == OK)
         err = check_cluster(net, hello, why);

@@ -106,9 +106,9 @@ MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hel
                                   struct net_peer **ret_peer, struct why *why);
 /* Counts a refusal and returns err. */
 enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err);
-/* Whether the HELLO is from a node of a restored cluster that has replaced this node's. With TLS, the node must have a
+/* Whether the HELLO is from a relative of this node's cluster. With TLS, the node must have a
  * certificate for its name. */
-bool net_greet_is_successor(const struct net_link *link, const struct hello *hello);
+bool net_greet_is_relative(const struct net_link *link, const struct hello *hello);
 
 /* ---- probe.c --------------------------------------------------------------------------------------- */
 

@@ -77,10 +77,15 @@ struct net_events {
     /* A connection broke. is_gone: the peer closed it, so its process has probably ended. Otherwise the peer was
      * silent, sent invalid data or was removed. Unsent data is lost. */
     void (*on_peer_down)(node_id peer, bool is_gone, void *arg);
-    /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. err is ERR_REPLACED
-     * if this node has connected to the member's address, and found the successor of its cluster there. text is valid
-     * during the call. Must not call functions of this module. May be NULL. */
+    /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. text is valid during
+     * the call. Must not call functions of this module. May be NULL. */
     void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
+    /* Called when this node has connected to the address of a member, and a relative of its cluster has answered
+     * (cluster_identity_is_relative). Must not call functions of this module. May be NULL. */
+    void (*on_relative)(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
+                        void *arg);
+    /* Returns this node's standing, for a HELLO. Must not call functions of this module. NULL: CLUSTER_UNUSED. */
+    struct cluster_standing (*get_standing)(void *arg);
     /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
      * that the cluster exists, and that it must not create a new one. The handshake may still be refused. If that node
      * is not a member here, the call is repeated several times a second while it stays connected. Must not call
@@ -173,8 +178,9 @@ struct net_answer {
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
     struct cluster_identity identity; /* none if the node's data directory is empty */
-    bool speaks;                      /* the node has a protocol version in common with this build */
-    enum err refusal;                 /* why the node would refuse a link from this node; OK: it would accept */
+    struct cluster_standing standing;
+    bool speaks;      /* the node has a protocol version in common with this build */
+    enum err refusal; /* why the node would refuse a link from this node; OK: it would accept */
     char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1];
 };
 /* Receives the result of net_probe. If no node answered, `answer` is NULL and `why` has the reason. Both are valid

@@ -207,10 +207,11 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     bool is_ours =
         bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id)) &&
         (cluster_identity_is_same(own, theirs) || (cluster_identity_is_none(own) && !cluster_identity_is_none(theirs)));
-    if (net_greet_is_successor(link, &reply->hello))
-        net_report_refused(link->net, outlet->peer->id, true, ERR_REPLACED, why.text);
-    else
-        net_report_refused(link->net, outlet->peer->id, is_ours, reply->err, why.text);
+    net_report_refused(link->net, outlet->peer->id, is_ours, reply->err, why.text);
+
+    const struct net_events *events = &link->net->events;
+    if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
+        events->on_relative(outlet->peer->id, theirs, reply->hello.standing, events->arg);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 

@@ -87,6 +87,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .feature_level = hello->feature_level,
                                         .slot_count = hello->slot_count,
                                         .identity = hello->identity,
+                                        .standing = hello->standing,
                                         .refusal = reply.err,
                                         .speaks = hello_common_version(hello) != 0};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);

@@ -68,7 +68,8 @@ struct node_found {
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
     struct cluster_identity identity; /* empty if the node's data directory is empty */
-    const char *cluster_id, *text;    /* text: why there was no answer; borrowed for the call */
+    struct cluster_standing standing;
+    const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Checks a connecting node against the member table. Call it before you pass on anything from that node.
@@ -85,9 +86,14 @@ MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t in
 void node_explain_blank(const struct node *node, node_id member, struct why *why);
 /* Reports a failed handshake: the other node refused this one (is_by_peer), or this one refused the other. If this
  * node was refused, it may have been removed (ERR_REMOVED), have another data directory than before
- * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). ERR_REPLACED: this node has
- * connected to the member's address, and found a restored cluster there that has replaced its own. */
+ * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). */
 void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
+/* Reports that this node has connected to the address of the member `peer`, and that a relative of its cluster has
+ * answered there (cluster_identity_is_relative). Repeat the call every few seconds while that is so. */
+void node_met_relative(struct node *node, node_id peer, const struct cluster_identity *identity,
+                       struct cluster_standing standing);
+/* Returns what this node says about itself in a handshake. */
+struct cluster_standing node_standing(const struct node *node);
 /* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
  * before anything from that node is passed on, even if the handshake is refused. While a node that is not a member
  * stays connected, repeat the call every few seconds. Do not call it for probes. */

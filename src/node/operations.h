@@ -168,7 +168,7 @@ enum node_alarm_kind {
 #undef X
         NODE_ALARM_KINDS
 };
-enum { NODE_ALARM_SLOTS_MAX = 32, NODE_ALARM_DETAIL_BYTES = 256 };
+enum { NODE_ALARM_SLOTS_MAX = 32, NODE_ALARM_DETAIL_BYTES = 512 };
 
 struct node_alarm {
     uint8_t kind;               /* enum node_alarm_kind */

@@ -105,7 +105,8 @@ void node_turn(struct node *node)
     last_backup_turn(node);
     reads_turn(node);
     checked_turn(node);
-    calls_take(node);
+    if (calls_take(node))
+        members_note_write(node);
     compaction_turn(node);
     damage_run(node);
     check_job_turn(node);

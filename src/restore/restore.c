@@ -357,7 +357,8 @@ static enum err purge(struct store *store, struct store_purge *slots, struct why
 }
 
 /* Makes the node the only voter of each slot, with an empty log after the applied position. Also stores the identity
- * of the old cluster, which tells the node to add the other nodes as they appear (node/members/grow.c). */
+ * of the old cluster, which tells the node to add the other nodes as they appear (node/members/grow.c), and the
+ * mark that makes it yield to the old cluster (node/members/restored.c). */
 static enum err start_new_cluster(const struct restore *restore, struct store *store,
                                   const struct restore_target *target, struct why *why)
 {
@@ -371,6 +372,7 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
     store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
+    store_put_slot_value(batch, 0, STORE_SLOT_UNUSED, bytes_of_string("1"));
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);

@@ -180,9 +180,10 @@ enum store_slot_key {
     STORE_SLOT_NAME_KEY,           /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
     STORE_SLOT_APPLIED_EVERYWHERE, /* every replica has applied the log up to this index; see msg/apply/proof.c */
     STORE_SLOT_PURGED_EVERYWHERE,  /* every node has purged the deletes up to this log index */
-    STORE_SLOT_SUCCESSOR,          /* slot 0: the address at which a restored cluster has replaced this one */
+    STORE_SLOT_SUCCESSOR,          /* slot 0: the address of the cluster for which this node has stopped */
     STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last backup and the last full one ended, le64 each */
     STORE_SLOT_NAMES_REMOVED,      /* purge marker: user rows or blocks were removed, whose keys have names */
+    STORE_SLOT_UNUSED,             /* slot 0: since the restore, no client has written and no node has joined */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);

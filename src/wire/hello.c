@@ -47,6 +47,8 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_block(codec, &hello->starts, HELLO_STARTS_MAX * HELLO_START_BYTES);
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
+    codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
+    codec_bool(codec, &hello->standing.is_living);
     codec_check(codec, is_valid(hello));
 }
 

@@ -38,6 +38,7 @@ struct hello {
     /* Borrowed: the sender's earlier starts, newest first. Each is given by the first HELLO_START_BYTES of its
      * nonce. */
     struct bytes starts;
+    struct cluster_standing standing; /* of the sender, now */
 };
 
 struct hello_reply {

@@ -26,11 +26,16 @@ struct cluster_identity cluster_identity_after(const struct cluster_identity *ol
     return ret;
 }
 
-bool cluster_identity_replaces(const struct cluster_identity *a, const struct cluster_identity *b)
+bool cluster_identity_is_relative(const struct cluster_identity *a, const struct cluster_identity *b)
 {
     if (cluster_identity_is_none(a) || cluster_identity_is_none(b) || cluster_identity_is_same(a, b))
         return false;
-    return memcmp(a->id + HALF_BYTES, b->id + HALF_BYTES, HALF_BYTES) == 0 && a->began_ms > b->began_ms;
+    return memcmp(a->id + HALF_BYTES, b->id + HALF_BYTES, HALF_BYTES) == 0;
+}
+
+bool cluster_identity_is_later(const struct cluster_identity *a, const struct cluster_identity *b)
+{
+    return cluster_identity_is_relative(a, b) && a->began_ms > b->began_ms;
 }
 
 uint64_t cluster_identity_history(const struct cluster_identity *identity)

@@ -17,15 +17,30 @@ struct cluster_identity {
     uint64_t began_ms;                  /* since 1970, by the clock of the first node */
 };
 
+/* What a node has to show when it meets a relative of its cluster (node/members/restored.c). */
+enum cluster_stage {
+    CLUSTER_UNUSED,      /* blank, or restored and neither written to nor joined by another node */
+    CLUSTER_STOPPED,     /* the node has stopped for a relative */
+    CLUSTER_ALONE,       /* restored and written to, but no other node has joined */
+    CLUSTER_ESTABLISHED, /* any other cluster */
+    CLUSTER_STAGES
+};
+struct cluster_standing {
+    uint8_t stage;  /* enum cluster_stage */
+    bool is_living; /* the node has been serving with a majority of its members for some time */
+};
+
 bool cluster_identity_is_none(const struct cluster_identity *identity);
 /* Returns whether both are the same cluster. Returns false if either has no identity. */
 bool cluster_identity_is_same(const struct cluster_identity *a, const struct cluster_identity *b);
 /* Returns the identity of a cluster that is restored from `old`. `fresh` has a random number and the current time. */
 struct cluster_identity cluster_identity_after(const struct cluster_identity *old,
                                                const struct cluster_identity *fresh);
-/* Returns whether cluster `a` replaces cluster `b`: it was restored from b, directly or not, or both were restored from
- * the same cluster and a began later. Returns false if either has no identity. */
-bool cluster_identity_replaces(const struct cluster_identity *a, const struct cluster_identity *b);
+/* Returns whether the clusters are relatives: they differ, and descend from one cluster through restores. Returns false
+ * if either has no identity. */
+bool cluster_identity_is_relative(const struct cluster_identity *a, const struct cluster_identity *b);
+/* Returns whether `a` is a relative of `b` that began later. That does not say which of them has the better data. */
+bool cluster_identity_is_later(const struct cluster_identity *a, const struct cluster_identity *b);
 /* Returns the id of the cluster's history (msg/changes.h), which is the first half of the random number. Returns 0
  * only if there is no identity. */
 uint64_t cluster_identity_history(const struct cluster_identity *identity);

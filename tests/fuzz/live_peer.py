@@ -54,7 +54,8 @@ def hello(rng, cluster=CLUSTER, node=2, slots=16):
         + block(b"")
         + block(b"")
         + block(b"%d" % node)
-        + block(b"1"),
+        + block(b"1")
+        + bytes(2),
     )
 
 

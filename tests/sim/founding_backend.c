@@ -7,13 +7,16 @@
  *   I46  a node never changes to another cluster, and no cluster begins beside one that has data
  *   I47  at the end one cluster accepts writes: nodes that can be in it are, and no stranger stops it
  *        and a node that starts beside its cluster with an old or empty data directory accepts no message
- *   I105 a node that has the successor of its cluster as a member serves nothing
+ *   I105 a node that has a living, established successor of its cluster as a member serves nothing
+ *   I106 only a restored node that no client has written to exits, and no node stops unless a relative has been used
  *
  *     cluster nodes=3 on=founding [slots=2] [seed=7]
- *     start N [alone=1]   crash N [lose=unsynced]   wipe N   restore N   cut 1,2|3   heal   run MS [delay=ms] [loss=%]
+ *     start N [alone=1]   crash N [lose=unsynced]   wipe N   restore N [from=backup]   cut 1,2|3   heal   run MS [delay=ms] [loss=%]
  *     send N [count=]     read N                    clear N   (an operator clears its alarm cluster_replaced)
  *     expect empty|member|serves|refuses|replaced|unclearable|old_nodes|missing_nodes N      expect copies N up=COUNT
+ *     expect exited N     (it has yielded since its last start)        expect calm N   (it has no alarm)
  *     aside N             (its folder is kept, and it gets an empty one)   return N   (and gets the old one back)
+ *     backup N            (the folder of a stopped node is kept, for restores on any node)
  *     copy N              (a node that is alone restarts, and its folder is copied)
  *     relapse N [alone=1] [empty=1]   (it runs for a while on that copy, or on an empty folder, beside its cluster) */
 #include <stdio.h>
@@ -57,7 +60,13 @@ struct founding {
     } copies[WORLD_NODES_MAX + 1];
     struct cluster_identity singles[SINGLES_MAX]; /* clusters that had one node */
     unsigned singles_count;
-    bool has_begun, has_grown, has_disputed, has_replaced; /* for the tally */
+    struct copy backup;
+    node_id backup_node;
+    struct cluster_identity unused[SINGLES_MAX]; /* restored clusters without a send and without a second node */
+    unsigned unused_count;
+    bool has_exited[WORLD_NODES_MAX + 1];                               /* since its last start */
+    bool has_acknowledged[WORLD_NODES_MAX + 1];                         /* with its present folder */
+    bool has_begun, has_grown, has_disputed, has_replaced, has_yielded; /* for the tally */
 };
 
 /* ---- nodes -------------------------------------------------------------------------------------- */
@@ -75,7 +84,8 @@ static void no_packet(struct machine *machine, const struct raft_packet *packet)
 }
 static void failed(struct machine *machine, enum err err, const char *text)
 {
-    world_fail(machine->world, "I10: node %llu fails: %s: %s", LLU(machine->id), err_slug(err), text);
+    if (err != ERR_REPLACED) /* see reap */
+        world_fail(machine->world, "I10: node %llu fails: %s: %s", LLU(machine->id), err_slug(err), text);
 }
 static const struct world_observer observer = {
     .started = nothing, .turned = nothing, .disk_ran = no_disk, .sent = no_packet, .failed = failed};
@@ -101,10 +111,32 @@ static bool was_single(const struct founding *founding, const struct cluster_ide
     return false;
 }
 
+static void mark_used(struct founding *founding, const struct cluster_identity *cluster)
+{
+    for (unsigned i = 0; i < founding->unused_count; i++)
+        if (cluster_identity_is_same(&founding->unused[i], cluster))
+            founding->unused[i] = founding->unused[--founding->unused_count];
+}
+
+/* Ends the processes of restored nodes that have exited. */
+static void reap(struct founding *founding)
+{
+    struct world *world = founding->world;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (live(founding, id) == NULL || world->machines[id].fatal != ERR_REPLACED)
+            continue;
+        if (founding->has_acknowledged[id])
+            world_fail(world, "I106: node %llu exits, although it has acknowledged a message", LLU(id));
+        world_crash(world, id, MEMDISK_KEEP_ALL);
+        founding->has_exited[id] = founding->has_yielded = true;
+    }
+}
+
 /* I46, after each command; and what there is to tell. */
 static void check_identities(struct founding *founding)
 {
     struct world *world = founding->world;
+    reap(founding);
     for (node_id id = 1; id <= world->nodes; id++) {
         const struct node *node = live(founding, id);
         struct cluster_identity *last = &founding->last[id];
@@ -118,6 +150,8 @@ static void check_identities(struct founding *founding)
         founding->newest_ms = MAX(founding->newest_ms, now->began_ms);
         bool is_single = !cluster_identity_is_none(now) && count_members(node) == 1;
         bool is_many = !cluster_identity_is_none(now) && count_members(node) > 1;
+        if (is_many)
+            mark_used(founding, now);
         struct node_cluster *cluster = alloc_zero(sizeof(*cluster));
         node_get_cluster(world_node(world, id), cluster);
         founding->has_begun |= is_many && !was_single(founding, now);
@@ -128,6 +162,8 @@ static void check_identities(struct founding *founding)
             founding->singles[founding->singles_count++] = *now;
         free(cluster);
     }
+    if (founding->has_replaced && founding->unused_count == founding->restores)
+        world_fail(world, "I106: a node has stopped, although no restored cluster has been used");
 }
 
 static enum step start(struct founding *founding, node_id id, bool is_alone)
@@ -137,27 +173,30 @@ static enum step start(struct founding *founding, node_id id, bool is_alone)
     if (id == 0 || id > world->nodes || live(founding, id) != NULL)
         return STEP_NOTHING;
     world->machines[id].is_alone = is_alone;
+    founding->has_exited[id] = false;
     if (world_start(world, id, &why) != OK)
         world_fail(world, "I7: node %llu does not start: %s", LLU(id), why.text);
     return STEP_OK;
 }
 
-/* Replaces the node's folder by the one that lethed restore makes from it. */
-static enum step restore(struct founding *founding, node_id id)
+/* Replaces the node's folder by the one that lethed restore makes from it, or from the backup. */
+static enum step restore(struct founding *founding, node_id id, bool is_from_backup)
 {
     struct world *world = founding->world;
     struct machine *machine = &world->machines[id];
-    const struct cluster_identity old = founding->last[id];
-    if (live(founding, id) != NULL || cluster_identity_is_none(&old))
+    const struct cluster_identity old = is_from_backup ? founding->backup.cluster : founding->last[id];
+    if (live(founding, id) != NULL || cluster_identity_is_none(&old) || founding->restores == SINGLES_MAX)
         return STEP_NOTHING;
     struct restore_target target = {
         .node_id = id, .incarnation = 1, .cluster.began_ms = ++founding->newest_ms, .seq_margin = 10};
     uint64_t random = rng_next(&world->rng);
     memcpy(target.cluster.id, &random, sizeof(random));
-    struct memdisk *copy = memdisk_clone(machine->disk);
+    struct memdisk *copy = memdisk_clone(is_from_backup ? founding->backup.disk : machine->disk);
+    node_id owner = is_from_backup ? founding->backup_node : id;
     struct restore_source source = {
-        .name = "a disk", .store = memrestore_open(copy, "simulated", id, world->slots), .fd = -1};
-    bool has_all = !node_has_peers(source.store, true); /* a node with peers may have missed messages */
+        .name = "a disk", .store = memrestore_open(copy, "simulated", owner, world->slots), .fd = -1};
+    /* A backup, or a node with peers, may have missed messages. */
+    bool has_all = !is_from_backup && !node_has_peers(source.store, true);
     struct memrestore result;
     enum err err = memrestore_run(&source, 1, &target, NULL, &result);
     restore_close_source(&source);
@@ -175,6 +214,8 @@ static enum step restore(struct founding *founding, node_id id)
         return STEP_NOTHING;
     const struct cluster_identity next = cluster_identity_after(&old, &target.cluster);
     founding->restores++;
+    founding->unused[founding->unused_count++] = next;
+    founding->has_acknowledged[id] = false;
     founding->was_wiped |= !has_all; /* the old cluster has lost this disk */
     for (unsigned i = 0, count = founding->sents_count; i < count && founding->sents_count < SENT_MAX; i++) {
         if (has_all && cluster_identity_is_same(&founding->sents[i].cluster, &old)) {
@@ -183,6 +224,16 @@ static enum step restore(struct founding *founding, node_id id)
         }
     }
     founding->last[id] = next;
+    return STEP_OK;
+}
+
+static enum step back_up(struct founding *founding, node_id id)
+{
+    if (live(founding, id) != NULL || founding->backup.disk != NULL || cluster_identity_is_none(&founding->last[id]))
+        return STEP_NOTHING;
+    founding->backup =
+        (struct copy){.disk = memdisk_clone(founding->world->machines[id].disk), .cluster = founding->last[id]};
+    founding->backup_node = id;
     return STEP_OK;
 }
 
@@ -220,6 +271,7 @@ static enum step bring_back(struct founding *founding, node_id id)
         return STEP_NOTHING;
     memdisk_free(machine->disk);
     machine->disk = aside->disk;
+    founding->has_acknowledged[id] = false;
     founding->last[id] = aside->cluster;
     memcpy(machine->known, aside->known, sizeof(aside->known));
     memcpy(machine->known_boots, aside->known_boots, sizeof(aside->known_boots));
@@ -231,6 +283,7 @@ static enum step bring_back(struct founding *founding, node_id id)
 /* ---- clients ------------------------------------------------------------------------------------ */
 struct op {
     struct node_call call;
+    const struct machine *machine;
     bool is_done;
 };
 
@@ -242,13 +295,17 @@ static void on_done(struct node_call *call, void *arg)
 
 static bool op_is_done(void *arg)
 {
-    return ((struct op *)arg)->is_done;
+    const struct op *op = arg;
+    return op->is_done || op->machine->fatal == ERR_REPLACED;
 }
 
 /* Waits for the end of the call. */
 static enum err run_call(struct founding *founding, node_id id, struct op *op)
 {
     struct world *world = founding->world;
+    if (!machine_is_live(&world->machines[id]))
+        return ERR_CLOSED;
+    op->machine = &world->machines[id];
     op->call.deadline_ms = machine_now_ms(&world->machines[id]) + CALL_MS;
     op->call.on_done = on_done;
     op->call.arg = op;
@@ -259,7 +316,10 @@ static enum err run_call(struct founding *founding, node_id id, struct op *op)
         world_fail(world, "I39: a call at node %llu does not end", LLU(id));
         return ERR_TIMEOUT;
     }
-    return op->call.err;
+    if (op->machine->fatal != ERR_REPLACED)
+        return op->call.err;
+    reap(founding);
+    return ERR_CLOSED;
 }
 
 static struct channel channel_of(unsigned at)
@@ -271,6 +331,8 @@ static struct channel channel_of(unsigned at)
 static enum err send(struct founding *founding, node_id id)
 {
     struct world *world = founding->world;
+    if (!machine_is_live(&world->machines[id]))
+        return ERR_CLOSED;
     char text[16];
     unsigned number = ++founding->number, at = number % CHANNELS;
     (void)snprintf(text, sizeof(text), "%u", number);
@@ -282,6 +344,9 @@ static enum err send(struct founding *founding, node_id id)
                              .command = command_encode(&command)}};
     const struct cluster_identity cluster = *node_identity(world_node(world, id));
     enum err err = run_call(founding, id, &op);
+    if (err != ERR_STARTING)
+        mark_used(founding, &cluster);
+    founding->has_acknowledged[id] |= err == OK;
     if (err == OK && founding->sents_count < SENT_MAX)
         founding->sents[founding->sents_count++] = (struct sent){cluster, number, at};
     node_call_free_result(&op.call);
@@ -380,8 +445,12 @@ static enum step expect(struct founding *founding, const struct words *words, no
 {
     const char *what = words->word[1];
     struct node *node = live(founding, id);
+    if (id == 0 || id > founding->world->nodes)
+        return STEP_UNKNOWN;
+    if (strcmp(what, "exited") == 0)
+        return founding->has_exited[id] ? STEP_OK : fail(founding, "has not exited", id);
     if (node == NULL)
-        return STEP_NOTHING;
+        return founding->has_exited[id] ? fail(founding, "has exited", id) : STEP_NOTHING;
     bool is_empty = cluster_identity_is_none(node_identity(node));
     if (strcmp(what, "empty") == 0)
         return is_empty ? STEP_OK : fail(founding, "is in a cluster", id);
@@ -397,6 +466,9 @@ static enum step expect(struct founding *founding, const struct words *words, no
         return expect_replaced(founding, id);
     if (strcmp(what, "unclearable") == 0)
         return clear_replaced(node) != STEP_OK ? STEP_OK : fail(founding, "lets an operator clear its alarm", id);
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    if (strcmp(what, "calm") == 0)
+        return node_get_alarms(node, alarms) == 0 ? STEP_OK : fail(founding, alarms[0].detail, id);
     if (strcmp(what, "copies") == 0)
         return expect_copies(founding, id, words_number(words, "up", 0));
     for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
@@ -529,7 +601,9 @@ static enum step run_command(struct founding *founding, const struct words *word
     if (strcmp(verb, "start") == 0)
         return start(founding, id, words_number(words, "alone", 0) != 0);
     if (strcmp(verb, "restore") == 0)
-        return restore(founding, id);
+        return restore(founding, id, words_option(words, "from") != NULL);
+    if (strcmp(verb, "backup") == 0)
+        return back_up(founding, id);
     if (strcmp(verb, "copy") == 0)
         return copy(founding, id);
     if (strcmp(verb, "relapse") == 0)
@@ -591,6 +665,11 @@ struct outcome {
     bool all_can_join;
 };
 
+static bool is_stopped(struct node *node)
+{
+    return has_alarm(node, NODE_ALARM_CLUSTER_REPLACED);
+}
+
 static bool has_quorum(struct founding *founding, const struct cluster_identity *cluster, const struct members *table)
 {
     uint32_t intact = 0, rows = 0;
@@ -598,21 +677,24 @@ static bool has_quorum(struct founding *founding, const struct cluster_identity 
         const struct members_row *row = &table->rows[i];
         const struct machine *machine = &founding->world->machines[row->id];
         rows++;
-        intact += cluster_identity_is_same(node_identity(machine->node), cluster) &&
+        intact += cluster_identity_is_same(node_identity(machine->node), cluster) && !is_stopped(machine->node) &&
                   (row->incarnation == 0 || row->incarnation == machine->incarnation);
     }
     return intact > rows / 2;
 }
 
-/* Returns a node of a cluster that replaces the one of this node, or 0. With is_member, it must be in this node's table. */
-static node_id find_successor(struct founding *founding, node_id id, bool is_member)
+/* Whether a later relative of this node's cluster serves, and has more than one node. With is_member, one of them must
+ * be in this node's table. */
+static bool has_successor(struct founding *founding, node_id id, bool is_member)
 {
     const struct node *node = live(founding, id);
-    for (node_id other = 1; other <= founding->world->nodes; other++)
-        if (cluster_identity_replaces(node_identity(live(founding, other)), node_identity(node)) &&
-            (!is_member || members_is_live(members_find(node_members(node), other))))
-            return other;
-    return 0;
+    for (node_id at = 1; at <= founding->world->nodes; at++) {
+        struct node *other = live(founding, at);
+        if (cluster_identity_is_later(node_identity(other), node_identity(node)) && count_members(other) > 1 &&
+            node_standing(other).is_living && (!is_member || members_is_live(members_find(node_members(node), at))))
+            return true;
+    }
+    return false;
 }
 
 static struct outcome foresee(struct founding *founding)
@@ -628,7 +710,7 @@ static struct outcome foresee(struct founding *founding)
             is_new &= !cluster_identity_is_same(own, node_identity(world_node(world, before)));
         ret.clusters += is_new;
         const struct members *table = node_members(node);
-        if (!cluster_identity_is_none(own) && find_successor(founding, id, false) == 0 &&
+        if (!cluster_identity_is_none(own) && !is_stopped(live(founding, id)) && !has_successor(founding, id, false) &&
             (best == NULL || table->rows_count > best->rows_count ||
              (table->rows_count == best->rows_count && table->revision > best->revision))) {
             best = table;
@@ -672,7 +754,7 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
     unsigned takers = 0;
     bool were_all_grown = true;
     for (node_id id = 1; id <= world->nodes && world->error[0] == '\0'; id++) {
-        if (find_successor(founding, id, true) != 0) {
+        if (has_successor(founding, id, true) || is_stopped(live(founding, id))) {
             (void)expect_replaced(founding, id);
             continue;
         }
@@ -693,14 +775,25 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
     }
 }
 
-/* If the successor of a node's cluster has lost all its disks, the operator returns to the old cluster. */
-static void clear_when_alone(struct founding *founding, node_id id)
+/* Lets relatives meet, and does what the nodes then ask of the operator. A restored node that has exited starts empty.
+ * A node that has stopped for a cluster that is gone serves again. */
+static void follow_advice(struct founding *founding)
 {
-    enum { SILENCE_MS = 10000 };
-    if (!has_alarm(live(founding, id), NODE_ALARM_CLUSTER_REPLACED) || find_successor(founding, id, false) != 0)
-        return;
-    (void)world_run(founding->world, SILENCE_MS);
-    (void)clear_replaced(live(founding, id));
+    enum { MEET_MS = 25000 };
+    struct world *world = founding->world;
+    (void)world_run(world, MEET_MS);
+    check_identities(founding);
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (founding->has_exited[id]) {
+            (void)wipe(founding, id);
+            (void)start(founding, id, false);
+        }
+    }
+
+    (void)world_run(world, MEET_MS);
+    for (node_id id = 1; id <= world->nodes && world->error[0] == '\0'; id++)
+        (void)clear_replaced(live(founding, id));
+    (void)world_run(world, MEET_MS);
 }
 
 static enum step converge(void *self, uint64_t within)
@@ -714,10 +807,10 @@ static enum step converge(void *self, uint64_t within)
             world_crash(world, id, MEMDISK_KEEP_ALL);
         (void)start(founding, id, false);
     }
+    if (world->error[0] == '\0' && founding->restores > 0)
+        follow_advice(founding);
     struct outcome outcome = {0};
     if (world->error[0] == '\0') {
-        for (node_id id = 1; id <= world->nodes; id++)
-            clear_when_alone(founding, id);
         outcome = foresee(founding);
         struct goal goal = {founding, &outcome};
         bool is_whole = world_run_until(world, END_MS, is_reached, &goal);
@@ -761,6 +854,8 @@ static void unmake(void *self)
         if (founding->copies[id].disk != NULL)
             memdisk_free(founding->copies[id].disk);
     }
+    if (founding->backup.disk != NULL)
+        memdisk_free(founding->backup.disk);
     world_free(founding->world);
     free(founding);
 }
@@ -776,6 +871,7 @@ static void tell(void *self, struct tally *tally)
     tally_add(tally, "BEGUN", founding->has_begun);
     tally_add(tally, "GROWN", founding->has_grown);
     tally_add(tally, "DISPUTED", founding->has_disputed);
+    tally_add(tally, "YIELDED", founding->has_yielded);
     tally_add(tally, "REPLACED", founding->has_replaced);
 }
 

@@ -97,6 +97,19 @@ static void draw_relapse(struct rng *rng, struct buf *line, void *state)
                kinds[rng_below(rng, ARRAY_LEN(kinds))]);
 }
 
+/* A restored node begins out of reach of the others, and may get a message before they meet it. */
+static void draw_drill(struct rng *rng, struct buf *line, void *state)
+{
+    const struct drawn *drawn = state;
+    unsigned id = any_node(rng, drawn);
+    buf_printf(line, "crash %u\nrestore %u\n", id, id);
+    for (unsigned other = 1; other <= drawn->nodes; other++)
+        if (other != id)
+            buf_printf(line, "cut %u|%u\n", id, other);
+    buf_printf(line, "start %u\nrun %u\n%s %u\nheal\n", id, (unsigned)rng_between(rng, 2000, 15000),
+               one_in(rng, 3) ? "read" : "send", id);
+}
+
 static void draw_command(struct rng *rng, struct buf *line, void *state, unsigned step)
 {
     const struct drawn *drawn = state;
@@ -104,7 +117,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
     const struct choice choices[] = {
         {12, draw_start},  {4, draw_crash}, {12, draw_run},
         {5, draw_client},  {3, draw_cut},   {drawn->has_wipes ? 3 : 1, draw_disk},
-        {1, draw_relapse},
+        {1, draw_relapse}, {1, draw_drill},
     };
     choose(rng, line, state, choices, ARRAY_LEN(choices));
 }
@@ -119,7 +132,7 @@ static const struct generator generator = {
     .steps_max = 40,
     .converge_ticks = 600,
     .menu = "start crash wipe aside return restore copy relapse cut heal run send read BEGUN GROWN "
-            "DISPUTED REPLACED",
+            "DISPUTED YIELDED REPLACED",
 };
 
 int main(int argc, char **argv)

@@ -109,6 +109,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_PURGED_EVERYWHERE:
     case STORE_SLOT_SUCCESSOR:
     case STORE_SLOT_LAST_BACKUP:
+    case STORE_SLOT_UNUSED:
         break;
     }
     return OK;

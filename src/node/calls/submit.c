@@ -100,13 +100,19 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
     return OK;
 }
 
-void calls_take(struct node *node)
+bool calls_take(struct node *node)
 {
     struct calls *calls = node->calls;
     if (!queue_pop_all(calls->queue, &calls->taken))
-        return;
-    for (size_t i = 0; i < calls->taken.count; i++)
-        route_call(node, calls->taken.items[i]);
+        return false;
+
+    bool has_write = false;
+    for (size_t i = 0; i < calls->taken.count; i++) {
+        struct node_call *call = calls->taken.items[i];
+        has_write |= call->kind == NODE_CALL_COMMAND;
+        route_call(node, call);
+    }
+    return has_write;
 }
 
 void calls_tick(struct node *node)
@@ -121,7 +127,7 @@ void calls_tick(struct node *node)
 void calls_end(struct node *node)
 {
     queue_close(node->calls->queue);
-    calls_take(node);
+    (void)calls_take(node);
     waiter_end_all(node);
 }
 

@@ -163,7 +163,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
         if (kind == NODE_ALARM_CLUSTER_REPLACED)
-            alarm.active = atomic_load(&node->meets_successor);
+            alarm.active = atomic_load(&node->meets_rival);
         if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
             alarm.active = true;
             (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);

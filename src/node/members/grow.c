@@ -18,7 +18,7 @@
  *     the other data directory is empty, or when an operator clears it.
  *   - A node with the same cluster identity and node id has a copy of this data directory. That counts as another
  *     cluster.
- *   - If a restore has made one cluster from the other, the restored one is right (restored.c).
+ *   - If a restore has made one cluster from the other, restored.c decides.
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
  * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_MS. A real member
@@ -204,7 +204,7 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
         note_relative(node, id, is_probed);
         return;
     }
-    if (cluster_identity_replaces(own, theirs))
+    if (cluster_identity_is_later(own, theirs))
         return;
     if (is_probed)
         (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
@@ -214,13 +214,13 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     struct buf text = BUF_INIT;
     if (is_copy) {
         buf_printf(&text,
-                   "node %s and this node have copies of one data directory: keep one, and start the other nodes with "
-                   "empty ones",
+                   "node %s and this node have copies of one data directory: keep one; stop the other nodes, "
+                   "move their data directories aside, and start them",
                    name);
     } else {
         buf_printf(&text,
-                   "node %s has data of the cluster %s, this node of the cluster %s: start one of them with its right "
-                   "data directory, or with an empty one",
+                   "node %s has data of the cluster %s, this node of the cluster %s: stop the wrong one, move "
+                   "its data directory aside, and start it with the right one or with none",
                    name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
     }
     if (is_probed)
@@ -243,8 +243,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         growth->caller_identity = *identity;
     }
     dispute(node, from, name, identity, false);
-    if (cluster_identity_replaces(&membership->identity, identity))
-        restored_called_by_old(node, name);
+    if (cluster_identity_is_relative(&membership->identity, identity))
+        restored_called_by_relative(node, name);
 }
 
 static bool began_with_others(const struct node *node)
@@ -273,10 +273,10 @@ static bool check_probed(struct node *node, const struct node_member *member, co
 {
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
-    bool is_successor = found->is_answered && strcmp(found->cluster_id, node->options.cluster_id) == 0 &&
-                        cluster_identity_replaces(&found->identity, node_identity(node));
-    if (is_successor) {
-        restored_found_successor(node, member->address);
+    if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
+        restored_found_relative(node, member, &found->identity, found->standing);
+        (void)snprintf(node->membership->growth.obstacle, NODE_NOTICE_MAX_BYTES,
+                       "a restore has put node %s into another cluster", member->name);
         return false;
     }
     bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
@@ -310,8 +310,10 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
         return true;
     }
     growth->has_asked = true;
-    if (growth->relative.id != 0 || node->membership->restored.is_replaced)
+    if (growth->relative.id != 0 || node->membership->restored.is_replaced || node->is_failed)
         return true;
+    if (node->membership->restored.is_unused && !growth->may_serve)
+        return true; /* a node that joins would let this one stop the old cluster, which may still call */
     if (growth->is_ready && is_alone(node))
         end_dispute(node);
     bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
@@ -368,8 +370,8 @@ static bool check_relative(struct node *node)
     } else {
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
                   "another node says that the data directory is an older copy, and this node refuses all requests "
-                  "while that node is connected; if it is right, start this node with the newest copy, or with an "
-                  "empty data directory so that it is replaced",
+                  "while that node is connected; if it is right, start this node with the newest copy, or move "
+                  "this one aside so that the node is replaced",
                   "detail=%s", LOG_QUOTED(text));
     }
     return true;
@@ -420,7 +422,7 @@ static void report_missing(struct node *node)
     const char *obstacle = node->membership->growth.obstacle;
     uint32_t missing = grow_count_missing(node), placed = node->groups[0].place.count;
     uint32_t wanted = peers_count_wanted_copies(node);
-    if (missing == 0 || placed >= wanted) {
+    if (missing == 0 || placed >= wanted || node->membership->restored.is_replaced) {
         alarm_end(node, NODE_ALARM_MISSING_NODES);
         return;
     }
@@ -429,8 +431,7 @@ static void report_missing(struct node *node)
         buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", node->options.members[at].name);
     alarm_hold(node, NODE_ALARM_MISSING_NODES,
                "each slot has %u of %u copies, because these nodes have not joined: %.80s; %s", placed, wanted,
-               buf_string(&names),
-               obstacle[0] != 0 ? obstacle : "start them with empty data directories, or see 'lethectl node add'");
+               buf_string(&names), obstacle[0] != 0 ? obstacle : "start them, or see 'lethectl node add'");
     buf_done(&names);
 }
 

@@ -33,6 +33,7 @@ void members_start(struct node *node)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
     node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
     rejection_update(node);
+    restored_start(node);
     replace_raise_alarm(node);
 }
 

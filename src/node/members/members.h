@@ -27,6 +27,8 @@ struct peer;
 MUST_USE enum err members_boot(struct node *node, struct why *why);
 void members_start(struct node *node); /* after the groups are booted */
 void members_free(struct node *node);
+/* Called in the turn that takes the command of a client, before the disk gets its log entry. */
+void members_note_write(struct node *node);
 void members_tick(struct node *node);
 void members_second(struct node *node);
 void members_get_overdue(const struct node *node, struct node_metrics *ret);

@@ -45,7 +45,7 @@ static void set_removed(struct node *node, const char *detail)
     rejection_update(node);
     log_error("node",
               "this node was removed from the cluster and refuses all requests; to use the machine "
-              "again, start it with an empty data directory, and add it unless a member has its name",
+              "again, move the data directory aside, start the node, and add it unless a member has its name",
               "detail=%s", LOG_QUOTED(detail));
 }
 
@@ -56,7 +56,7 @@ static void set_old_directory(struct node *node, const char *detail)
     log_error("node",
               "the data directory is an older copy of this node's data, and the node refuses all "
               "requests; "
-              "start it with the newest copy, or with an empty data directory so that it is replaced",
+              "start it with the newest copy, or move this one aside so that the node is replaced",
               "detail=%s", LOG_QUOTED(detail));
 }
 
@@ -115,8 +115,6 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
         note_new_directory(node, peer);
     else if (err == ERR_OLD_DIRECTORY)
         rejection_set_outdated(node, text);
-    else if (err == ERR_REPLACED)
-        restored_found_successor(node, peer->member.address);
 }
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
@@ -172,7 +170,7 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
     /* A removed node may have deleted messages, and no purge has waited for it. */
     if (row->state == MEMBERS_REMOVED) {
         return why_set(why, ERR_REMOVED,
-                       "node %u was removed from the cluster permanently: start it with an empty data directory",
+                       "node %u was removed from the cluster permanently: move its data directory aside, and start it",
                        (unsigned)peer);
     }
 

@@ -1,54 +1,167 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What happens when a restored cluster meets the cluster that it has replaced (cluster_identity_replaces). The old
- * nodes may have been without power during the restore. If they return with a majority, they would serve messages that
- * the new cluster has erased, and acknowledge writes that no one keeps.
+/* What happens when a restore has made two clusters from one, and these *relatives* meet. Either may have the better
+ * data. The operator may have restored a backup on one node by mistake, while the others serve. Or the old nodes were
+ * without power during the restore, and would now serve messages that the new cluster has erased.
  *
- * A node stops serving when it connects to the address of a member, and finds the successor of its cluster there. It
- * stores that, and raises the alarm cluster_replaced. It serves again only when an operator clears the alarm, which is
- * refused while the successor answers.
+ * The later date proves nothing, so a restored cluster may do only as much as its stage shows (wire/identity.h):
  *
- * Anyone can connect to a node, so a successor that only calls stops nothing. For the same reason a restore on a spare
- * machine is harmless: no member has its address.
+ *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets a
+ *     relative, and it asks all listed nodes before it serves (grow.c). Nothing about that is stored, so it starts when
+ *     the operator has stopped the relative.
+ *   - Once a client has written to it, the node is *alone*. It stops the nodes of earlier relatives that return, or
+ *     that have no majority. It does not stop a *living* node, which has been serving with a majority. It stops itself
+ *     when it finds one.
+ *   - Once another node has joined, the cluster is *established*: an operator has given up that node's data for it. It
+ *     also stops living nodes of earlier relatives, but only while it is living itself.
  *
- * The successor has the alarm old_nodes for as long as old nodes call it. */
+ * No node stops another one directly. A node stops itself, when it connects to the address of a member and reads the
+ * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves again
+ * only when an operator clears the alarm, which is refused while the other cluster serves.
+ *
+ * Anyone can connect to a node, so a relative that only calls stops nothing but an unused node. For the same reason a
+ * restore on a spare machine is harmless: no member has its address.
+ *
+ * A node that continues to serve names the nodes of the other cluster in the alarm old_nodes. */
 #include <stdio.h>
 #include <string.h>
 
 #include "node/disk/disk.h"
 #include "node/health/alarm.h"
+#include "node/health/fail.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 
-/* Nodes connect again at least every 2 s. After this silence, the other side counts as gone. */
-enum { GONE_MS = 6000, LOG_EVERY_MS = 30000 };
+enum {
+    GONE_MS = 6000, /* nodes connect again at least every 2 s; after this silence, the other side counts as gone */
+    /* A node is living when it has served for this long, and until it has not for this long. The first lets a node that
+     * returns reach all its members, also with slow DNS. The second outlasts an election. */
+    LIVING_MS = 10000,
+    LOG_EVERY_MS = 30000
+};
 
-/* ---- the old cluster ------------------------------------------------------------------------- */
+#define MOVE_ASIDE "move its data directory aside ('lethed restore --from DIR' can read it), and start it empty"
+
+/* ---- the standing of this node --------------------------------------------------------------- */
+
+static bool is_restored_alone(const struct node *node)
+{
+    return node->membership->growth.is_restored && table_count_live(&node->membership->table) == 1;
+}
+
+static enum cluster_stage find_stage(const struct node *node)
+{
+    const struct membership *membership = node->membership;
+    if (members_is_blank(node) || membership->restored.is_unused)
+        return CLUSTER_UNUSED;
+    if (membership->restored.is_replaced)
+        return CLUSTER_STOPPED;
+    return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
+}
+
+static bool is_living(const struct node *node)
+{
+    const struct restored *restored = &node->membership->restored;
+    return !restored->is_replaced && restored->served_until_ms - restored->served_since_ms >= LIVING_MS &&
+           node->now_ms - restored->served_until_ms < LIVING_MS;
+}
+
+struct cluster_standing node_standing(const struct node *node)
+{
+    return (struct cluster_standing){.stage = (uint8_t)find_stage(node), .is_living = is_living(node)};
+}
+
+/* Connections alone do not show that, because a node that has stopped keeps them. Nor does a leader, because a few
+ * nodes of a large cluster can have the majority of some slots. */
+static bool serves_with_majority(const struct node *node)
+{
+    uint32_t up = 1;
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        up += node_peer_is_up(node, node->peers[i].member.id);
+    if (node_rejection(node) != OK || up <= table_count_live(&node->membership->table) / 2)
+        return false;
+
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].leader != 0)
+            return true;
+    return false;
+}
+
+static void watch_service(struct node *node)
+{
+    struct restored *restored = &node->membership->restored;
+    if (!serves_with_majority(node))
+        return;
+    if (restored->served_until_ms == 0 || node->now_ms - restored->served_until_ms >= LIVING_MS)
+        restored->served_since_ms = node->now_ms;
+    restored->served_until_ms = node->now_ms;
+}
+
+static void end_unused(struct node *node)
+{
+    if (!node->membership->restored.is_unused)
+        return;
+    node->membership->restored.is_unused = false;
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, BYTES_NONE);
+    disk_want_sync(node);
+}
+
+void members_note_write(struct node *node)
+{
+    end_unused(node); /* durable with the log entry of the command, and so before the reply */
+}
+
+bool node_is_asking(const struct node *node)
+{
+    return atomic_load(&node->is_asking);
+}
+
+/* ---- giving way ------------------------------------------------------------------------------ */
+
+static void exit_for(struct node *node, const char *name, bool is_unused_too)
+{
+    const char *advice =
+        is_unused_too
+            ? "that node was restored too, but a cluster is restored on one node only. Keep one of them. On each "
+              "other node, move the data directory aside, and start the node empty"
+            : "to keep the running cluster, move the data directory of this node aside, and start this node empty: it "
+              "gets its data from the others. To go back to the backup instead, stop all other nodes, move their data "
+              "directories aside, and start this node again";
+    if (node->is_failed)
+        return;
+    log_error("node", "this node was restored, but another node runs with data of the same cluster: exiting",
+              "other_node=%s hint=%s", LOG_QUOTED(name), LOG_QUOTED(advice));
+    node_fail(node, ERR_REPLACED, "a restored node yields to the cluster that it has found");
+}
 
 static void stop_serving(struct node *node, const char *address)
 {
+    char text[NODE_ALARM_DETAIL_BYTES];
     node->membership->restored.is_replaced = true;
     rejection_update(node);
-    alarm_hold(node, NODE_ALARM_CLUSTER_REPLACED,
-               "a restored cluster at %.60s has replaced this one: start this node with an empty data directory. To "
-               "keep the old cluster instead, stop the restored one, and clear this alarm",
-               address);
-    log_error("node", "a restore has replaced this cluster, refusing all requests", "successor=%s hint=%s",
-              LOG_QUOTED(address),
-              LOG_QUOTED("start this node with an empty data directory, or see 'lethectl alarm list'"));
+    alarm_end(node, NODE_ALARM_OLD_NODES); /* the advice of these two is for a node that serves */
+    alarm_end(node, NODE_ALARM_MISSING_NODES);
+
+    (void)snprintf(text, sizeof(text),
+                   "a restore has made two clusters, and this node has stopped for the one at %.80s. Each may have "
+                   "writes and deletes that the other lacks. To keep the other one, stop this node, " MOVE_ASIDE
+                   ". To keep this one, stop all nodes of the other, wait 10 s, and run 'lethectl alarm clear "
+                   "%u-cluster_replaced' against this node",
+                   address, (unsigned)node->options.id);
+    alarm_hold(node, NODE_ALARM_CLUSTER_REPLACED, "%s", text);
+    log_error("node", "another cluster serves in place of this one, refusing all requests", "detail=%s",
+              LOG_QUOTED(text));
 }
 
-void restored_found_successor(struct node *node, const char *address)
+static bool must_stop_for(const struct node *node, const struct cluster_identity *identity,
+                          struct cluster_standing theirs)
 {
-    struct restored *restored = &node->membership->restored;
-    if (members_is_blank(node))
-        return;
-    restored->successor_ms = node->now_ms;
-    atomic_store(&node->meets_successor, true);
-    if (restored->is_replaced)
-        return;
-    stop_serving(node, address);
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, bytes_of_string(address));
-    disk_want_sync(node);
+    if (theirs.stage != CLUSTER_ALONE && theirs.stage != CLUSTER_ESTABLISHED)
+        return false;
+    if (!cluster_identity_is_later(identity, node_identity(node)))
+        return is_restored_alone(node) && theirs.is_living;
+
+    bool may_stop_living = theirs.stage == CLUSTER_ESTABLISHED && theirs.is_living;
+    return may_stop_living || !is_living(node);
 }
 
 static void follow_operator(struct node *node)
@@ -60,16 +173,99 @@ static void follow_operator(struct node *node)
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
-    log_warn("node", "an operator has chosen this cluster over the restored one, serving again", "identity=%s",
+    log_warn("node", "an operator has chosen this cluster over the other one, serving again", "identity=%s",
              LOG_QUOTED(cluster_identity_text(node_identity(node)).text));
 }
+
+/* ---- meeting a relative ---------------------------------------------------------------------- */
+
+static void remember(struct node *node, const char *name)
+{
+    struct met_node *nodes = node->membership->restored.relatives, *entry = &nodes[0];
+    for (size_t i = 1; i < RELATIVES_MAX && strcmp(entry->name, name) != 0; i++)
+        if (strcmp(nodes[i].name, name) == 0 || nodes[i].met_ms < entry->met_ms)
+            entry = &nodes[i];
+    (void)snprintf(entry->name, sizeof(entry->name), "%s", name);
+    entry->met_ms = node->now_ms;
+}
+
+void restored_found_relative(struct node *node, const struct node_member *member,
+                             const struct cluster_identity *identity, struct cluster_standing standing)
+{
+    struct restored *restored = &node->membership->restored;
+    if (restored->is_unused) {
+        exit_for(node, member->name, standing.stage == CLUSTER_UNUSED);
+        return;
+    }
+    if (standing.stage != CLUSTER_UNUSED) /* an unused node is about to exit, and has nothing to save */
+        remember(node, member->name);
+    if (!must_stop_for(node, identity, standing))
+        return;
+
+    restored->rival_ms = node->now_ms;
+    atomic_store(&node->meets_rival, true);
+    if (restored->is_replaced)
+        return;
+    stop_serving(node, member->address);
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
+    disk_want_sync(node);
+}
+
+void node_met_relative(struct node *node, node_id id, const struct cluster_identity *identity,
+                       struct cluster_standing standing)
+{
+    ASSERT_THREAD(&node->loop);
+    const struct peer *peer = node_find_peer(node, id);
+    if (peer != NULL)
+        restored_found_relative(node, &peer->member, identity, standing);
+}
+
+void restored_called_by_relative(struct node *node, const char *name)
+{
+    if (node->membership->restored.is_unused)
+        exit_for(node, name, false);
+    else
+        remember(node, name);
+}
+
+static void report_relatives(struct node *node)
+{
+    const struct restored *restored = &node->membership->restored;
+    struct buf names = BUF_INIT;
+    for (size_t i = 0; i < RELATIVES_MAX && !restored->is_replaced; i++) { /* a stopped node has its own alarm */
+        const struct met_node *met = &restored->relatives[i];
+        if (met->name[0] != 0 && node->now_ms - met->met_ms < GONE_MS)
+            buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", met->name);
+    }
+    if (names.len == 0) {
+        alarm_end(node, NODE_ALARM_OLD_NODES);
+        return;
+    }
+
+    char text[NODE_ALARM_DETAIL_BYTES];
+    (void)snprintf(text, sizeof(text),
+                   "a restore has made two clusters, and nodes of the other one are running. Each cluster may have "
+                   "writes and deletes that the other lacks. To keep this one, stop each of those nodes, " MOVE_ASIDE
+                   ". Their names: %.200s",
+                   buf_string(&names));
+    alarm_hold(node, NODE_ALARM_OLD_NODES, "%s", text);
+    log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "nodes of another cluster are running, and no delete reaches them",
+              "detail=%s", LOG_QUOTED(text));
+    buf_done(&names);
+}
+
+/* ---- start and ticks ------------------------------------------------------------------------- */
 
 enum err restored_boot(struct node *node, struct why *why)
 {
     struct store_value value;
     struct bytes stored;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_SUCCESSOR, &value, &stored);
+    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_UNUSED, &value, &stored);
+    node->membership->restored.is_unused = err == OK;
+
+    if (err == OK || err == ERR_NOT_FOUND)
+        err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_SUCCESSOR, &value, &stored);
     if (err == OK) {
         char address[NODE_ADDRESS_MAX_BYTES];
         (void)snprintf(address, sizeof(address), "%.*s", (int)MIN(stored.len, sizeof(address) - 1),
@@ -79,46 +275,26 @@ enum err restored_boot(struct node *node, struct why *why)
     store_value_done(&value);
     if (err == OK || err == ERR_NOT_FOUND)
         return OK;
-    return why_set(why, err, "cannot read whether a restore has replaced this cluster: %s", err_sentence(err));
+    return why_set(why, err, "cannot read the marks of a restore: %s", err_sentence(err));
 }
 
-/* ---- the new cluster ------------------------------------------------------------------------- */
-
-void restored_called_by_old(struct node *node, const char *name)
+void restored_start(struct node *node)
 {
-    struct old_node *nodes = node->membership->restored.old_nodes, *entry = &nodes[0];
-    for (size_t i = 1; i < OLD_NODES_MAX && strcmp(entry->name, name) != 0; i++)
-        if (strcmp(nodes[i].name, name) == 0 || nodes[i].called_ms < entry->called_ms)
-            entry = &nodes[i];
-    (void)snprintf(entry->name, sizeof(entry->name), "%s", name);
-    entry->called_ms = node->now_ms;
-}
-
-static void report_old_nodes(struct node *node)
-{
-    const struct old_node *nodes = node->membership->restored.old_nodes;
-    struct buf names = BUF_INIT;
-    for (size_t i = 0; i < OLD_NODES_MAX; i++)
-        if (nodes[i].name[0] != 0 && node->now_ms - nodes[i].called_ms < GONE_MS)
-            buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", nodes[i].name);
-    if (names.len == 0) {
-        alarm_end(node, NODE_ALARM_OLD_NODES);
-        return;
-    }
-    alarm_hold(node, NODE_ALARM_OLD_NODES,
-               "nodes with data from before the restore are running, and no delete reaches them: start them with "
-               "empty data directories. Their names: %s",
-               buf_string(&names));
-    log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
-              "nodes of the cluster that this one has replaced are running: start them with empty data directories",
-              "names=%s", LOG_QUOTED(buf_string(&names)));
-    buf_done(&names);
+    const struct membership *membership = node->membership;
+    atomic_store(&node->is_asking, membership->restored.is_unused && !membership->growth.may_serve);
 }
 
 void restored_tick(struct node *node)
 {
-    if (node->now_ms - node->membership->restored.successor_ms >= GONE_MS)
-        atomic_store(&node->meets_successor, false);
+    struct membership *membership = node->membership;
+    if (membership->growth.may_serve)
+        atomic_store(&node->is_asking, false);
+    if (table_count_live(&membership->table) > 1)
+        end_unused(node);
+    watch_service(node);
+
+    if (node->now_ms - membership->restored.rival_ms >= GONE_MS)
+        atomic_store(&node->meets_rival, false);
     follow_operator(node);
-    report_old_nodes(node);
+    report_relatives(node);
 }

@@ -96,17 +96,20 @@ struct growth {
     bool was_blank; /* this node was blank at startup */
 };
 
-enum { OLD_NODES_MAX = 8 };
+enum { RELATIVES_MAX = 8 };
 
 /* State of restored.c. */
 struct restored {
-    bool is_replaced;      /* a restored cluster has replaced this one, so this node serves nothing */
-    uint64_t successor_ms; /* when that cluster last answered */
-    /* The latest callers from a cluster that this one has replaced. */
-    struct old_node {
+    bool is_unused;    /* since the restore, no client has written and no node has joined */
+    bool is_replaced;  /* this node has stopped for a relative of its cluster, and serves nothing */
+    uint64_t rival_ms; /* when a relative for which this node must stop last answered */
+    /* The first and the last tick of the latest period in which this node served with a majority. */
+    uint64_t served_since_ms, served_until_ms;
+    /* The relatives that were met last, for the alarm old_nodes. */
+    struct met_node {
         char name[NAME_SIZE]; /* "": unused */
-        uint64_t called_ms;
-    } old_nodes[OLD_NODES_MAX];
+        uint64_t met_ms;
+    } relatives[RELATIVES_MAX];
 };
 
 struct membership {
@@ -269,12 +272,14 @@ uint32_t grow_count_missing(const struct node *node);
 
 /* ---- restored.c ------------------------------------------------------------------------------ */
 enum err restored_boot(struct node *node, struct why *why);
+void restored_start(struct node *node);
 void restored_tick(struct node *node);
-/* Called when this node has connected to `address`, which it has from its member table or its configuration, and has
- * found the successor of its cluster. */
-void restored_found_successor(struct node *node, const char *address);
-/* Called when a node of a cluster that this one has replaced connects to this node as to a member. */
-void restored_called_by_old(struct node *node, const char *name);
+/* Called when this node has connected to `member`, which it has from its member table or its configuration, and a
+ * relative of its cluster has answered. May end the node. */
+void restored_found_relative(struct node *node, const struct node_member *member,
+                             const struct cluster_identity *identity, struct cluster_standing standing);
+/* Called when a relative of this cluster connects to this node as to a member. May end the node. */
+void restored_called_by_relative(struct node *node, const char *name);
 
 /* ---- replace.c ------------------------------------------------------------------------------- */
 void replace_second(struct node *node);

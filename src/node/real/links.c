@@ -53,8 +53,8 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
     if (err != OK) {
         return why_set(
             why, err,
-            "cannot read the saved identity of node %u: start this node with an empty data directory, so that "
-            "it is replaced",
+            "cannot read the saved identity of node %u: if the other nodes serve, move the data directory aside "
+            "and start again; otherwise use 'lethed restore'",
             (unsigned)member->id);
     }
     member->incarnation = row.incarnation;
@@ -120,6 +120,19 @@ static void on_peer_refused(node_id peer, bool is_by_peer, enum err err, const c
     node_peer_refused(real->node, peer, is_by_peer, err, text);
 }
 
+static void on_relative(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
+                        void *arg)
+{
+    struct real *real = arg;
+    node_met_relative(real->node, peer, identity, standing);
+}
+
+static struct cluster_standing get_standing(void *arg)
+{
+    struct real *real = arg;
+    return node_standing(real->node);
+}
+
 static void on_called(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
 {
     struct real *real = arg;
@@ -145,6 +158,7 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
                                     .feature_level = answer->feature_level,
                                     .slot_count = answer->slot_count,
                                     .identity = answer->identity,
+                                    .standing = answer->standing,
                                     .cluster_id = answer->cluster_id,
                                     .text = ""};
         memcpy(found.name, answer->name, sizeof(found.name));
@@ -343,6 +357,8 @@ enum err links_start(struct real *real, const struct node_options *options, stru
                                      .on_peer_up = on_peer_up,
                                      .on_peer_down = on_peer_down,
                                      .on_peer_refused = on_peer_refused,
+                                     .on_relative = on_relative,
+                                     .get_standing = get_standing,
                                      .on_called = on_called,
                                      .on_blank = on_blank,
                                      .arg = real};

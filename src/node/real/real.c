@@ -131,7 +131,8 @@ void real_fatal(void *arg, enum err err, const char *text)
     struct real *real = arg;
     if (atomic_exchange(&real->is_failed, true))
         return;
-    log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
+    if (err != ERR_REPLACED) /* the node has explained that one */
+        log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     if (real_on_fatal == NULL)
         _exit(EXIT_FAILURE);
     real_on_fatal(err, text, real_on_fatal_arg);

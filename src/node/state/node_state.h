@@ -57,7 +57,8 @@ struct node {
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
     atomic_bool is_disputed;
-    atomic_bool meets_successor; /* members/restored.c: the cluster that has replaced this one answers now */
+    atomic_bool meets_rival; /* members/restored.c: the cluster for which this node has stopped still serves */
+    atomic_bool is_asking;   /* members/restored.c: see node_is_asking */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */

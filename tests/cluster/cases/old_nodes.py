@@ -45,7 +45,7 @@ def expect_stopped(node):
     ):
         reply = node.ask(method, path, body, expect=503)
         expect(reply.json["code"] == "cluster_replaced", reply)
-    expect("empty data directory" in ctl(node, "status")[1], f"node {node.id} does not say what to do")
+    expect("move its data directory aside" in ctl(node, "status")[1], f"node {node.id} does not say what to do")
 
 
 def old_nodes_return(cluster):
@@ -98,16 +98,14 @@ def last_backup_is_known(context, cluster):
 
 
 def spare_disturbs_nothing(context, cluster, path):
-    """The spare node has the name of node 1, and the other nodes in its configuration."""
+    """The spare node has the name of node 1, and the other nodes in its configuration, so it exits."""
     spare = restore(context, "spare", [path], cluster.slot_count)
     spare.settings["cluster"]["members"] += cluster.node(1).settings["cluster"]["members"][1:]
     spare.write_config()
-    spare.start().wait_ready()
-    served(spare, "GET", ROOM)
+    expect(spare.start().wait_end() == 2, "a spare node serves beside the cluster that it names")
     for node in cluster.nodes:
         served(node, "POST", ROOM, {"payload": "x", "client_msg_no": "3"})
         expect("cluster_replaced" not in alarms(node), "a spare node has stopped the cluster")
-    spare.stop()
 
 
 def run(context):
@@ -122,6 +120,7 @@ def run(context):
     os.rename(first.data_dir, aside)
     lethed("restore", "--from", aside, "--data-dir", first.data_dir, "--yes", code=0)
     first.start().wait_ready()
+    served(first, "POST", ROOM, {"payload": "first", "client_msg_no": "4"})  # without a write, it would yield
     wait_until(lambda: "1 of 3 copies" in alarms(first).get("missing_nodes", ""), PATIENCE, "copies are missed")
     expect(not status(first)["healthy"], "one of three copies is healthy")
 

@@ -106,11 +106,11 @@ static void hear_call(struct machine *machine, const struct machine *other)
 }
 
 /* This node connects to the address of a member again and again. The refusal has the identity of the node there. */
-static void find_successor(struct machine *machine, const struct machine *other)
+static void find_relative(struct machine *machine, const struct machine *other)
 {
     if (machine->world->options.has_handshakes && machine_is_near(machine, other) &&
-        cluster_identity_replaces(node_identity(other->node), node_identity(machine->node)))
-        node_peer_refused(machine->node, other->id, true, ERR_REPLACED, "a restore has replaced its cluster");
+        cluster_identity_is_relative(node_identity(other->node), node_identity(machine->node)))
+        node_met_relative(machine->node, other->id, node_identity(other->node), node_standing(other->node));
 }
 
 bool machine_lets_in(struct machine *machine, const struct parcel *parcel)
@@ -168,7 +168,7 @@ void machine_meet(struct machine *machine)
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *other = &world->machines[id];
         hear_call(machine, other);
-        find_successor(machine, other);
+        find_relative(machine, other);
         if (!is_linked(machine, other)) {
             machine->met_boots[id] = 0;
             hear_refusal(machine, other);

@@ -31,6 +31,7 @@ static bool answer_probe(struct machine *machine)
         found = (struct node_found){.is_answered = true,
                                     .accepts = machine_accepts(other, machine),
                                     .identity = *node_identity(other->node),
+                                    .standing = node_standing(other->node),
                                     .speaks = true,
                                     .node = other->id,
                                     .incarnation = other->incarnation,

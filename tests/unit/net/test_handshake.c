@@ -51,6 +51,10 @@ static void change_cluster(struct hello *hello)
 }
 static void change_identity(struct hello *hello)
 {
+    hello->identity.id[5] = hello->identity.id[15] = 1;
+}
+static void change_to_relative(struct hello *hello)
+{
     hello->identity.id[5] = 1;
 }
 static void change_to_self(struct hello *hello)
@@ -111,6 +115,7 @@ static const struct refusal refusals[] = {
     {NET_REFUSAL_VERSION, ERR_WRONG_FORMAT, "upgrade one version", change_version},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "belongs to cluster 'another'", change_cluster},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "has data of the cluster 0700000000010000, since", change_identity},
+    {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "a restore has put node", change_to_relative},
     {NET_REFUSAL_SELF, ERR_WRONG_IDENTITY, "two processes have the name", change_to_self},
     {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 1 is at the address", change_to},
     {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 1 has the id 1, not 3", change_to_id},
@@ -878,11 +883,15 @@ static atomic_uint successors, other_refusals;
 
 static void count_refusal(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg)
 {
-    (void)peer, (void)text, (void)arg;
-    if (is_by_peer && err == ERR_REPLACED)
-        successors++;
-    else
-        other_refusals++;
+    (void)peer, (void)is_by_peer, (void)err, (void)text, (void)arg;
+    other_refusals++;
+}
+
+static void count_successor(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
+                            void *arg)
+{
+    (void)peer, (void)identity, (void)arg;
+    successors += standing.stage == CLUSTER_ALONE && standing.is_living;
 }
 
 /* Accepts the next connection, and refuses it with this HELLO. */
@@ -891,12 +900,12 @@ static void refuse_as(int listen_fd, const struct hello *hello)
     struct raw raw;
     struct frame frame;
     struct buf buf = BUF_INIT;
-    unsigned before = successors + other_refusals;
+    unsigned before = other_refusals;
     raw_accept(listen_fd, &raw);
     ck_assert(raw_frame(&raw, &frame));
     hello_encode_reply(&buf, &(struct hello_reply){.err = ERR_WRONG_IDENTITY, .hello = *hello});
     raw_send(&raw, buf_bytes(&buf));
-    unit_wait_for(successors + other_refusals > before);
+    unit_wait_for(other_refusals > before);
     raw_close(&raw);
     buf_done(&buf);
 }
@@ -911,10 +920,12 @@ START_TEST(a_successor_counts_only_at_the_address_of_a_member)
     successors = other_refusals = 0;
     rig_init(&rig, 1);
     rig.options.events.on_peer_refused = count_refusal;
+    rig.options.events.on_relative = count_successor;
     rig_start(&rig);
     rig_member(&rig, 2, address);
     raw_hello_fill(&successor, 2, 1);
     successor.identity = cluster_identity_after(&rig.options.identity, &(struct cluster_identity){.id = {8}});
+    successor.standing = (struct cluster_standing){.stage = CLUSTER_ALONE, .is_living = true};
     ck_assert_int_eq(greet(&raw, &rig, &successor), ERR_WRONG_IDENTITY);
     raw_close(&raw);
     if (rig_certificates() != NULL) {
@@ -922,9 +933,10 @@ START_TEST(a_successor_counts_only_at_the_address_of_a_member)
         strcpy(impostor.name, "3"); /* not the name in the certificate */
         refuse_as(listen_fd, &impostor);
     }
+    (void)rig_status(&rig); /* its loop has finished with the refusal */
     ck_assert_uint_eq(successors, 0);
     refuse_as(listen_fd, &successor);
-    ck_assert_uint_eq(successors, 1);
+    unit_wait_for(successors == 1);
     rig_stop(&rig);
     close(listen_fd);
 }

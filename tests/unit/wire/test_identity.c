@@ -33,7 +33,7 @@ START_TEST(only_equal_numbers_are_the_same_cluster)
 }
 END_TEST
 
-START_TEST(a_restored_cluster_replaces_its_earlier_relatives)
+START_TEST(a_restored_cluster_is_later_than_its_relatives)
 {
     const struct cluster_identity none = {0}, first = {.id = {1, [15] = 1}, .began_ms = 5000};
     const struct cluster_identity unrelated = {.id = {2, [15] = 2}, .began_ms = 9000};
@@ -42,11 +42,12 @@ START_TEST(a_restored_cluster_replaces_its_earlier_relatives)
     struct cluster_identity child = cluster_identity_after(&first, &wrong_clock);
     struct cluster_identity grandchild = cluster_identity_after(&child, &later);
     struct cluster_identity sibling = cluster_identity_after(&first, &later);
-    ck_assert(cluster_identity_replaces(&child, &first) && !cluster_identity_replaces(&first, &child));
-    ck_assert(cluster_identity_replaces(&grandchild, &first));
-    ck_assert(cluster_identity_replaces(&sibling, &child) && !cluster_identity_replaces(&child, &sibling));
-    ck_assert(!cluster_identity_replaces(&unrelated, &first) && !cluster_identity_replaces(&first, &first));
-    ck_assert(!cluster_identity_replaces(&(struct cluster_identity){.id = {5}, .began_ms = 1}, &none));
+    ck_assert(cluster_identity_is_later(&child, &first) && !cluster_identity_is_later(&first, &child));
+    ck_assert(cluster_identity_is_later(&grandchild, &first));
+    ck_assert(cluster_identity_is_later(&sibling, &child) && !cluster_identity_is_later(&child, &sibling));
+    ck_assert(!cluster_identity_is_later(&unrelated, &first) && !cluster_identity_is_later(&first, &first));
+    ck_assert(!cluster_identity_is_later(&(struct cluster_identity){.id = {5}, .began_ms = 1}, &none));
+    ck_assert(cluster_identity_is_relative(&first, &child) && !cluster_identity_is_relative(&first, &unrelated));
     ck_assert_uint_ne(cluster_identity_history(&child), cluster_identity_history(&first));
 }
 END_TEST
@@ -81,5 +82,5 @@ Suite *suite_identity(void);
 Suite *suite_identity(void)
 {
     return UNIT_SUITE("identity", 10, dates_are_right, only_equal_numbers_are_the_same_cluster,
-                      a_restored_cluster_replaces_its_earlier_relatives, rows_are_decoded_or_refused);
+                      a_restored_cluster_is_later_than_its_relatives, rows_are_decoded_or_refused);
 }

@@ -479,6 +479,8 @@ void gen_hello(struct rng *rng, struct arena *arena, struct hello *ret)
     ret->identity.began_ms = rng_next(rng);
     size_t starts = (size_t)rng_below(rng, HELLO_STARTS_MAX + 1) * HELLO_START_BYTES;
     ret->starts = gen_bytes(rng, arena, starts, starts);
+    ret->standing.stage = (uint8_t)rng_below(rng, CLUSTER_STAGES);
+    ret->standing.is_living = gen_bool(rng);
 }
 
 void gen_hello_reply(struct rng *rng, struct arena *arena, struct hello_reply *ret)
@@ -737,6 +739,7 @@ bool same_hello(const struct hello *a, const struct hello *b)
            a->node == b->node && a->to == b->to && a->incarnation == b->incarnation && a->boot == b->boot &&
            memcmp(a->nonce, b->nonce, sizeof(a->nonce)) == 0 && a->feature_level == b->feature_level &&
            a->slot_count == b->slot_count && bytes_is_equal(a->starts, b->starts) &&
+           a->standing.stage == b->standing.stage && a->standing.is_living == b->standing.is_living &&
            bytes_is_equal(a->cluster_id, b->cluster_id) && bytes_is_equal(a->peer_address, b->peer_address) &&
            bytes_is_equal(a->http_address, b->http_address) &&
            memcmp(&a->identity, &b->identity, sizeof(a->identity)) == 0 && bytes_is_equal(a->software, b->software) &&
