@@ -14,6 +14,8 @@ import subprocess
 import sys
 import tempfile
 
+import yaml
+
 from tests.lib import NO_REPLY, Connection, Failure, check, retry
 from tests.system.kubernetes.run import template_of
 
@@ -231,6 +233,8 @@ class Kube:
                     self.stop(pod)
             case ["apply", "-f", "conf/kubernetes/rescue/pod.yaml"]:
                 docker("run", "-d", *self.run_words("lethe-rescue", self.objects["Pod", "lethe-rescue"]))
+            case ["apply", "-f", "-"]:  # the rescue pod with another claim
+                docker("run", "-d", *self.run_words("lethe-rescue", yaml.safe_load(sys.stdin)))
             case ["apply", "-f", "conf/kubernetes/backups.yaml"] | ["wait", *_]:
                 pass  # the tests run the jobs, and the other commands return when they are done
             case ["rollout", "status", "statefulset/lethe"]:
@@ -241,9 +245,6 @@ class Kube:
                     self.start(pod)
             case ["delete", "pvc", name, "--wait=false"]:  # it stays while a pod uses it
                 (self.folder / "claims" / f"{name}.deleted").touch()
-            case ["delete", "pvc", *names]:
-                for name in names:
-                    shutil.rmtree(self.folder / "claims" / name)
             case ["exec", "-i", pod, "--", *command]:
                 return subprocess.call(["docker", "exec", "-i", self.container(pod), *command])
             case ["exec", pod, "--", *command]:

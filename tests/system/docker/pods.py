@@ -47,7 +47,8 @@ class Pods(Kube):
             ),
             encoding="utf-8",
         )
-        (folder / "scripts").symlink_to(os.path.join(ROOT, "scripts"))
+        for name in "scripts", "conf":
+            (folder / name).symlink_to(os.path.join(ROOT, name))
         super().__init__(folder)
         self.servers, self.has_begun = contextlib.ExitStack(), False
 

@@ -457,6 +457,30 @@ def saves_and_restores(one):
     one.check_equal()
 
 
+def restored_node_yields(one):
+    """a backup is restored on one node: it exits at each restart, the others serve, and README.md brings it back"""
+    with tempfile.TemporaryDirectory() as folder:
+        one.sh(
+            f"""cd "{os.path.dirname(COMPOSE_FILE)}"
+            docker compose exec -T node1 lethectl backup -q >{folder}/backup
+            docker compose stop node3
+            docker compose run --rm -T --entrypoint rm node3 -r data
+            docker compose run --rm -T node3 restore --from - --data-dir data --yes <{folder}/backup
+            docker compose start node3"""
+        )
+    one.delete(1, CHANNELS[5], 20, 22)
+
+    def has_exited_thrice():
+        check(one.compose("logs", "node3").count("this node was restored") >= 3, "node 3 has not exited three times")
+        return True
+
+    retry(has_exited_thrice, PATIENCE, "the restored node yields")
+    one.send_round((1, 2), 70, 1)
+    one.follow_readme("A node that was restored by mistake")
+    one.wait_ready(NODES)
+    one.check_equal()
+
+
 def saves_over_tls(one):
     """from another container, over TLS, into the root of a volume; a server that the client does not trust leaves no
     file"""
@@ -651,6 +675,7 @@ TESTS = [
     refuses_an_old_volume,
     waits_after_two_lost_volumes,
     saves_and_restores,
+    restored_node_yields,
 ]
 
 
