@@ -128,6 +128,27 @@ def lose_a_volume(life):
         life.site.follow("lose-a-volume.md", {"# on db2": f"# on {node.name}"})
 
 
+def restore_on_one_node(life):
+    """A volume is lost, and the operator restores the backup on it, as other databases teach. The node refuses to start
+    beside the others, which serve on. The operator then does what its log says."""
+    site, node = life.site, life.random.choice(life.site.nodes[1:])
+    backup = life.auditor.full_backups()[-1]
+    with life.day("a restore on one node", changes_keys=True):
+        node.crash()
+        node.empty_volume()
+        site.tool("lethed", "restore", "--from", backup, "--data-dir", node.data_dir, "--yes")
+
+        for _ in range(2):
+            node.turn_on()
+            node.must_run = False
+            equal(node.wait_end(), 2, "the exit code of a restored node beside its cluster")
+            check("start this node empty" in node.log_text(1), f"{node.name} does not say what to do")
+
+        site.type_in(node.name, "mv /var/lib/lethe /var/tmp/restored && mkdir -m 700 /var/lib/lethe\n")
+        site.follow("lose-a-volume.md", {"# on db2": f"# on {node.name}"})
+        site.type_in(node.name, "rm -r /var/tmp/restored\n")
+
+
 def upgrade(life):
     site = life.site
     level = site.nodes[0].insist("GET", "/v1/cluster", expect=200).json["feature_level"]

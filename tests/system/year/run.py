@@ -232,7 +232,7 @@ class Life:
         """Returns [(day, chapter)]. A whole year has its chapters early, so that db1 then runs long enough for a leak
         to show. Only a rotation can come before the cluster has three nodes."""
         later = [chapters.lose_a_volume, chapters.upgrade, chapters.restore, chapters.absence, chapters.wrong_delete]
-        later += [chapters.read_an_old_backup]
+        later += [chapters.read_an_old_backup, chapters.restore_on_one_node]
         later += [chapters.grow_to_five_and_back] * (self.days >= WHOLE_DAYS)
         order = [chapters.grow_from_one, *self.random.sample(later, len(later))]
         order.insert(self.random.randrange(len(order) + 1), chapters.rotate_secrets)
