@@ -50,6 +50,7 @@ struct witness_dedup {
 struct witness_record {
     uint64_t log_index, deleted_count;
     bool is_requested;
+    struct bytes request; /* in the arena; what a delete that has removed nothing has asked for. Otherwise empty */
 };
 
 /* A job that deletes the messages of a selection, in one slot. */
@@ -96,6 +97,7 @@ struct witness_slot {
     uint32_t generations_count;
     struct witness_record *records; /* owned */
     size_t records_count, records_capacity;
+    uint64_t requested_floor; /* the records of requested deletes are removed up to this log index */
     struct witness_job *jobs; /* owned */
     size_t jobs_count, jobs_capacity;
     struct witness_consumed *consumed; /* in the arena */

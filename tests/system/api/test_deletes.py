@@ -52,7 +52,7 @@ def test_range(daemon):
     # Repeated and overlapping deletes are harmless.
     again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
     equal((again["deleted_count"], again["already_deleted"]), (0, 5))
-    equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, None))
+    equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, False))
     wider = client.delete(f"{path}/messages?start_seq=4&end_seq=12", expect=200).json
     equal((wider["deleted_count"], wider["already_deleted"]), (4, 5))
     equal(seqs(client.page(channel)), [1, 2, 3] + list(range(13, 21)))
@@ -101,26 +101,32 @@ def test_many_ranges(daemon):
     equal(client.page(channel)["messages"], [])
 
 
-def test_a_repeated_delete_leaves_no_record(daemon):
+def test_the_repetitions_of_a_delete_share_a_record(daemon):
+    """A request that finds its messages gone has a record, for an undo. Repeating it does not fill the delete log."""
     client = Client(daemon)
     _, path = filled(client, "delete-repeated", 2100)
-    odd = list(range(1, 2100, 2))
-    first = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
+    odd = list(range(1, 2100, 2))  # two parts
+    forms = [{"seqs": odd}, {"keep": 2000}, {"before": "-1h"}]
+
+    def delete_ids():
+        return [id for form in forms for id in client.post(f"{path}/deletes", form, expect=200).json["delete_ids"]]
+
+    first, second = delete_ids(), delete_ids()
+    equal((len(first), len(second)), (3, 2))
+    equal(delete_ids() + delete_ids(), [])
+    listed = client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]
+    equal([one["delete_id"] for one in listed], first + second)
+
     again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
-    equal((again["delete_id"], again["deleted_count"], again["already_deleted"]), (None, 0, len(odd)))
-    more = client.post(f"{path}/deletes", {"seqs": odd + [2100]}, expect=200).json  # its first part changes nothing
-    equal((more["deleted_count"], more["already_deleted"], len(more["delete_ids"])), (1, len(odd), 1))
-    equal(
-        [one["delete_id"] for one in client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]],
-        first["delete_ids"] + more["delete_ids"],
-    )
+    equal((again["delete_id"], again["purged_everywhere"], again["already_deleted"]), (None, None, len(odd)))
 
 
 def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
     """Only the dry run reads the channel first. The state machine answers the other request."""
     client = Client(daemon)
     _, path = filled(client, "delete-unread")
-    client.post(f"{path}/deletes", {"seqs": [1, 2, 3, 7]}, expect=200)
+    for seqs_to_delete in [1, 2, 3, 7], [1, 2, 7]:  # so that the next request writes no record
+        client.post(f"{path}/deletes", {"seqs": seqs_to_delete}, expect=200)
     for at, form, status in [
         (path, {"seqs": [7, 1, 2]}, 200),
         (path, {"seqs": [4, 21]}, 422),
@@ -399,7 +405,6 @@ def test_log(daemon):
         "since_index=1",
         "slot=64",
         "slot=x",
-        "channel_prefix=x",
         "channel_id=x",
         f"slot={(int(slot) + 1) % 64}&channel_type=2&channel_id=delete-log",
         "limit=0",
