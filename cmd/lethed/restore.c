@@ -208,9 +208,9 @@ static void print_losses(const struct restore_report *report)
     for (const struct restore_lost_channel *lost = report->lost; lost != report->lost + report->lost_count; lost++)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
-    if (report->short_history.count > 0)
+    if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
-                    &report->short_history);
+                    &report->without_old_records);
     if (report->partly_undone.count > 0)
         print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
 }

@@ -4,7 +4,7 @@
  *
  * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted ranges,
  * the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow. A differential backup
- * leaves out what its full backup still has right: older messages, their dedup rows, and the slot's *history*: older delete
+ * leaves out what its full backup still has right: older messages, their dedup rows, and the slot's *old records*: older delete
  * records, and jobs that have not changed. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can
  * return ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
  */
@@ -106,7 +106,7 @@ struct msg_merge_options {
 struct msg_merge_result {
     uint64_t messages, channels; /* written */
     bool needs_purge;            /* rows were written and then removed */
-    bool lacks_history;          /* a differential backup has left out records and jobs that no source has supplied */
+    bool lacks_old_records;      /* a differential backup has left out records and jobs that no source has supplied */
     uint64_t undone, returned;   /* the messages that `undo` had deleted, and those of them that are back */
 };
 

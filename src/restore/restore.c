@@ -305,13 +305,13 @@ void restore_free(struct restore *restore)
 bool restore_has_losses(const struct restore_report *report)
 {
     return report->empty_slots.count > 0 || report->outdated_count > 0 || report->lost_count > 0 ||
-           report->short_history.count > 0 || report->partly_undone.count > 0;
+           report->without_old_records.count > 0 || report->partly_undone.count > 0;
 }
 
 void restore_report_done(struct restore_report *report)
 {
     ranges_done(&report->empty_slots);
-    ranges_done(&report->short_history);
+    ranges_done(&report->without_old_records);
     ranges_done(&report->partly_undone);
     arena_done(&report->arena);
 }

@@ -122,7 +122,7 @@ struct restore_report {
     struct restore_lost_channel *lost;
     uint32_t outdated_count, outdated_capacity, lost_count, lost_capacity;
     /* Slots that may lack older delete records, jobs and blocks, which only a missing or damaged source has. */
-    struct ranges short_history;
+    struct ranges without_old_records;
 
     /* Of options.undo: */
     uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */

@@ -347,8 +347,8 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     report->channels += result->channels;
     report->undone += result->undone;
     report->returned += result->returned;
-    if (result->lacks_history)
-        ranges_add(&report->short_history, slot->slot, slot->slot);
+    if (result->lacks_old_records)
+        ranges_add(&report->without_old_records, slot->slot, slot->slot);
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
     } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
@@ -379,7 +379,7 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
-    /* A job that is missing from a short history may have ended there. msg_spread must not begin it again. */
-    *ret_known_ms = slot.decided.known_ms + (result.lacks_history ? MSG_JOB_BEGINS_WITHIN_MS : 0);
+    /* If old records are missing, a job that the slot lacks may have ended there. msg_spread must not begin it again. */
+    *ret_known_ms = slot.decided.known_ms + (result.lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
     return OK;
 }

@@ -435,8 +435,10 @@ static void delete_job_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
                   &job->changed_ms, &job->held_messages);
     codec_u8(codec, &job->channels, JOB_CHANNELS_NONE);
-    codec_block(codec, &job->channel_numbers, JOB_CHANNELS_MAX * sizeof(uint64_t));
-    codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0);
+    codec_block(codec, &job->channel_numbers, JOB_LIST_MAX * sizeof(uint64_t));
+    codec_bool(codec, &job->lists_left_rows);
+    codec_block(codec, &job->left_rows, JOB_LIST_MAX * sizeof(uint64_t));
+    codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
     codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */
     /* The name of each user is a part of a key. A job that blocks has one user. */
     codec_check(codec, are_users_valid(job->selection.from_uid));

@@ -226,6 +226,8 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_number(&input, row->held_messages);
     add_number(&input, row->channels);
     add_slice(&input, row->channel_numbers);
+    add_number(&input, row->lists_left_rows);
+    add_slice(&input, row->left_rows);
     return end(&input, KEY_DELETE_JOB);
 }
 

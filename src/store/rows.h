@@ -117,6 +117,12 @@ struct row_user_channel {
     uint64_t first_seq; /* the user has no earlier message in the channel */
 };
 
+/* Tells a row of the index of users from the others of its slot, without a name. It is stored, and must not change. */
+static inline uint64_t user_row_id(const struct row_user_channel *row)
+{
+    return row->log_index ^ row->first_seq << MESSAGE_ID_INDEX_BITS;
+}
+
 /* What an ended job still knows about the channels of its slot, after it has lost its channel id or prefix. An undo needs
  * that to tell which messages the job had asked for (msg/snapshot/undo_requests.c). */
 enum job_channels {
@@ -124,7 +130,7 @@ enum job_channels {
     JOB_CHANNELS_LISTED,  /* of the channels that existed when it ended, it selected those in `channel_numbers` */
     JOB_CHANNELS_NONE     /* its channel id belongs to another slot */
 };
-enum { JOB_CHANNELS_MAX = 32 }; /* in such a list. All replicas must use the same value */
+enum { JOB_LIST_MAX = 64 }; /* numbers in each list of a job's row. All replicas must use the same value */
 
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
  * entries before log_index. */
@@ -154,6 +160,10 @@ struct row_delete_job {
     uint64_t held_messages;       /* DELETE_JOB_HELD: the selected messages that it had to leave */
     uint8_t channels;             /* enum job_channels */
     struct bytes channel_numbers; /* values of row_channel.number, each as le64 */
+    /* Of an ended job with users: whether `left_rows` has all rows of the index of users that the job has selected and not
+     * removed, and that are older than the job. Each is there as the le64 of user_row_id. */
+    bool lists_left_rows;
+    struct bytes left_rows;
 };
 
 /* By time_ms, every node had purged the deletes of the slot up to the log index `purged`. */

@@ -198,7 +198,8 @@ int ctl_run_delete(struct ctl *ctl)
                                    "--keep, --before or --all");
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
-    if (code == CTL_OK && !ctl->flags.is_dry_run && client_json_u64(planned, "last_seq", 0) == 0)
+    bool has_no_seqs = client_json_count(ranges) == 0 && client_json_u64(planned, "last_seq", 0) == 0;
+    if (code == CTL_OK && !ctl->flags.is_dry_run && has_no_seqs)
         code = delete_nothing(ctl, &channel);
     if (code == CTL_OK && (ctl->flags.is_dry_run || client_json_count(ranges) == 0)) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);

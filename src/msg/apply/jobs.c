@@ -11,8 +11,8 @@
  * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
  * years. So the slot keeps the row of the held job that long: see jobs_renew.
  *
- * A job that loses its channel id or prefix at its end keeps the numbers of the channels that these selected. A number
- * does not reveal a name, and lets an undo see that the job had asked for the messages of a channel that was empty.
+ * In place of the names that it loses, an ended job keeps the numbers of the channels that they selected, and of the rows that
+ * it leaves in the index of users. A number does not reveal a name, but lets an undo see which messages the job had asked for.
  *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  */
@@ -29,6 +29,7 @@ void job_keep(struct arena *arena, struct row_delete_job *row)
     fields_keep(arena, delete_origin_fields(&row->origin));
     fields_keep(arena, selection_fields(&row->selection));
     row->channel_numbers = arena_copy(arena, row->channel_numbers);
+    row->left_rows = arena_copy(arena, row->left_rows);
 }
 
 enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret, struct why *why)
@@ -290,7 +291,7 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
     struct store_iter *iter =
         store_iter_channels(source.store, source.snapshot, source.slot, type_filter_get(selection->channel_type),
                             selection->channel_prefix, (struct channel){0});
-    for (uint32_t count = 0; count <= JOB_CHANNELS_MAX && store_iter_next(iter); count++)
+    for (uint32_t count = 0; count <= JOB_LIST_MAX && store_iter_next(iter); count++)
         buf_put_le64(numbers, store_iter_channel_row(iter)->number);
     return store_iter_done(iter);
 }
@@ -313,12 +314,33 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 
     struct buf numbers = BUF_INIT;
     enum err err = (has_id ? list_channels_with_id : list_channels_with_prefix)(source, selection, &numbers);
-    if (err == OK && numbers.len <= JOB_CHANNELS_MAX * sizeof(uint64_t)) {
+    if (err == OK && numbers.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->channels = JOB_CHANNELS_LISTED;
         row->channel_numbers = arena_copy(source.arena, buf_bytes(&numbers));
     }
     buf_done(&numbers);
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
+}
+
+/* Sets row->lists_left_rows and row->left_rows. `row` already has its final state. */
+static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
+{
+    struct buf ids = BUF_INIT;
+    bool removes_rows = row->state == DELETE_JOB_DONE && job_covers_whole_users(row);
+    enum err err = removes_rows ? OK : user_channels_list(source.store, source.slot, row, JOB_LIST_MAX + 1, &ids, why);
+    if (err == OK && row->selection.from_uid.len > 0 && ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
+        row->lists_left_rows = true;
+        row->left_rows = arena_copy(source.arena, buf_bytes(&ids));
+    }
+    buf_done(&ids);
+    return err;
+}
+
+/* Notes in the row of a job that ends what its names have selected. */
+static enum err list_selected(struct job_source source, struct row_delete_job *row, struct why *why)
+{
+    enum err err = list_channels(source, row, why);
+    return err == OK ? list_left_rows(source, row, why) : err;
 }
 
 /* Ends a job. `row` already has its final state, and still has its names. */
@@ -327,7 +349,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
 {
     const struct command_delete_job *command = &entry->command->delete_job;
     assert(row->state != DELETE_JOB_RUNNING);
-    enum err err = list_channels(source_of(msg, slot->id), row, why);
+    enum err err = list_selected(source_of(msg, slot->id), row, why);
     if (err != OK)
         return err;
 
@@ -454,7 +476,8 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     uint8_t state = next_state(job->state, command->step);
     if (state == job->state)
         return OK;
-    err = list_channels(source_of(reader, slot), job, why);
+    job->state = state;
+    err = list_selected(source_of(reader, slot), job, why);
     if (err != OK || state != DELETE_JOB_DONE)
         return err;
 

@@ -300,11 +300,38 @@ void users_free_jobs(struct msg *msg, struct slot *slot)
     free(slot->user_jobs);
 }
 
+static bool is_selected_row(const struct row_delete_job *job, struct channel channel,
+                            const struct row_user_channel *row)
+{
+    return row->log_index < job->log_index && selection_has_channel(&job->selection, channel);
+}
+
+enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *row, uint32_t count_max,
+                            struct buf *ids, struct why *why)
+{
+    uint32_t count = 0;
+    for (struct bytes users = row->selection.from_uid, name; count < count_max && selection_next_user(&users, &name);) {
+        struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
+        while (count < count_max && store_iter_next(iter)) {
+            struct bytes from_uid;
+            const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
+            if (is_selected_row(row, store_iter_channel(iter), found)) {
+                buf_put_le64(ids, user_row_id(found));
+                count++;
+            }
+        }
+        enum err err = store_iter_done(iter);
+        if (err != OK)
+            return why_set(why, err, "cannot read the channels of a user in slot %u", slot);
+    }
+    return OK;
+}
+
 enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
                               const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why)
 {
     *ret_gone = (struct hash128){0};
-    if (row->selection.before_ms != 0)
+    if (!job_covers_whole_users(row))
         return OK; /* the users may have later messages in these channels */
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
@@ -312,7 +339,7 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
             struct bytes from_uid;
             const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
             struct channel channel = store_iter_channel(iter);
-            if (found->log_index < row->log_index && selection_has_channel(&row->selection, channel)) {
+            if (is_selected_row(row, channel, found)) {
                 *ret_gone = hash128_add(*ret_gone, row_user_channel_hash(slot, channel, from_uid, found));
                 store_remove_user_channel(batch, slot, from_uid, channel);
             }

@@ -23,6 +23,15 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row);
 void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index); /* log_index: of the job's BEGIN */
 void users_free_jobs(struct msg *msg, struct slot *slot);                   /* call it before the slot is freed */
+/* Whether the job leaves no older message of its users in the channels that it selects, if it finishes. */
+static inline bool job_covers_whole_users(const struct row_delete_job *row)
+{
+    return row->selection.before_ms == 0;
+}
+/* Appends the le64 of user_row_id for each row of the job's users in a selected channel, if it is older than the job.
+ * Stops after count_max of them. */
+MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *row,
+                                     uint32_t count_max, struct buf *ids, struct why *why);
 /*
  * Removes the user rows of the job's users, for the selected channels in which they have written nothing since the job
  * began. *ret_gone: the sum of the hashes of the removed rows.

@@ -262,7 +262,7 @@ static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row
 
     /* The block may have been lifted after this source, and so long ago that the job has expired. */
     if (job->blocks && merge->source->scope.index < floor.requested)
-        merge->result.lacks_history = true;
+        merge->result.lacks_old_records = true;
     else
         put_row(merge, row);
     return OK;
@@ -389,7 +389,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     merge->state.seq_base += merge->options.seq_margin;
-    merge->result.lacks_history |= merge->complete_after > 0;
+    merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);
     if (err == OK && merge->decider != NULL)

@@ -91,7 +91,7 @@ struct hash128 row_hash(const struct store_row *row)
     return (struct hash128){0};
 }
 
-/* ---- what a differential backup has of the slot's history -------------------------------------------- */
+/* ---- which records and jobs a differential backup has ------------------------------------------------ */
 
 bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor)
 {

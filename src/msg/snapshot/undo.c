@@ -166,7 +166,8 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
         return OK;
 
     struct sender *sender = *ret = arena_alloc(&undo->arena, sizeof(*sender));
-    *sender = (struct sender){undo->senders, arena_copy(&undo->arena, name), channel->name, .row_index = UINT64_MAX};
+    *sender =
+        (struct sender){undo->senders, arena_copy(&undo->arena, name), channel->name, .row.log_index = UINT64_MAX};
     undo->senders = sender;
     map_put(undo->by_sender, buf_bytes(&undo->key), sender);
     if (name.len == 0)
@@ -175,7 +176,7 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     struct row_user_channel row;
     enum err err = store_get_user_channel(merge->options.store, NULL, merge->options.slot, name, channel->name, &row);
     if (err == OK)
-        sender->row_index = row.log_index;
+        sender->row = row;
     return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
 }
 
@@ -299,9 +300,9 @@ enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, b
         later_records_done(&channel->later);
     undo->has_read_later = false;
 
-    /* A source that has extended the history may have brought records and jobs that are undone. */
-    bool has_more_history = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
-    enum err err = has_more_history ? undo_survey(merge, why) : OK;
+    /* A source that has supplied old records may have brought records and jobs that are undone. */
+    bool has_more_records = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
+    enum err err = has_more_records ? undo_survey(merge, why) : OK;
     undo->has_read_all |= is_whole && scope.since == 0 && scope.index < undo->first_index;
     return err;
 }
@@ -355,7 +356,7 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* A source that could not extend the history may still have supplied a part of it. */
+    /* A source beyond a gap may still have supplied some of the old records. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);

@@ -52,8 +52,8 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_fault(merge, err, why);
 
-    /* A slot without a source, or with a short history, is a loss that the report lists anyway. */
-    if (found.count == 0 && merge->decider != NULL && !merge->result.lacks_history)
+    /* A slot without a source, or without its old records, is a loss that the report lists anyway. */
+    if (found.count == 0 && merge->decider != NULL && !merge->result.lacks_old_records)
         return why_set(why, ERR_NOT_FOUND,
                        "slot %u does not know the job %.*s: check the id, and add a backup from after the job", slot,
                        (int)id.len, (const char *)id.data);

@@ -7,8 +7,8 @@
  * names. Such a job counts as selecting a message unless something shows that it does not:
  *
  * - It has the numbers of the channels that its channel id or prefix selected (enum job_channels).
- * - A job that is done has removed the rows of its users from the index of users. So a row that is older than the job, and
- *   is still there, belongs to someone else.
+ * - At its end, it has removed the rows of its users from the index of users, or has listed them. So a row that is older than
+ *   the job, is still there, and is not in that list belongs to someone else.
  *
  * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it.
  */
@@ -151,9 +151,9 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
 /* Whether a job selects something. The order matters: the lower of two answers is that for both conditions. */
 enum answer { NO, MAYBE, YES };
 
-static bool lists_channel(const struct row_delete_job *job, uint64_t number)
+static bool list_has(struct bytes list, uint64_t number)
 {
-    struct reader numbers = reader_of(job->channel_numbers);
+    struct reader numbers = reader_of(list);
     while (reader_left(&numbers) > 0)
         if (reader_le64(&numbers) == number)
             return true;
@@ -174,7 +174,7 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
     bool was_gone = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
     if (job->channels != JOB_CHANNELS_LISTED || was_gone)
         return MAYBE;
-    return lists_channel(job, channel->number) ? YES : NO;
+    return list_has(job->channel_numbers, channel->number) ? YES : NO;
 }
 
 static enum answer selects_sender(const struct row_delete_job *job, const struct sender *sender)
@@ -187,8 +187,8 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    bool has_removed_rows = job->state == DELETE_JOB_DONE && selection->before_ms == 0; /* see user_channels_remove */
-    return has_removed_rows && sender->row_index < job->log_index ? NO : MAYBE;
+    bool has_seen_row = job->lists_left_rows && sender->row.log_index < job->log_index;
+    return has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)) ? NO : MAYBE;
 }
 
 static enum answer selects(const struct row_delete_job *job, const struct undone_channel *channel,

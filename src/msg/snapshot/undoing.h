@@ -62,9 +62,9 @@ struct sender {
     struct sender *next;
     struct bytes name;
     struct channel channel;
-    uint64_t row_index; /* the log index of the user's row in the deciding source; UINT64_MAX: it has no such row */
-    uint32_t survey;    /* the value of undo.surveys for which is_suspected is valid */
-    bool is_suspected;  /* some job may select this user in this channel */
+    struct row_user_channel row;      /* in the deciding source; log_index UINT64_MAX: it has none */
+    uint32_t survey;                  /* the value of undo.surveys for which is_suspected is valid */
+    bool is_suspected;                /* some job may select this user in this channel */
     struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */
 };
 

@@ -706,7 +706,7 @@ START_TEST(a_differential_backup_does_not_grow_with_older_erasures)
     }
 
     ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && count_jobs(1) == ERASURES);
-    ck_assert(restore(1) == OK && ranges_has(&result.report.short_history, 1) && count_jobs(1) == 0);
+    ck_assert(restore(1) == OK && ranges_has(&result.report.without_old_records, 1) && count_jobs(1) == 0);
     end();
 }
 END_TEST

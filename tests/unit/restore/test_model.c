@@ -47,7 +47,7 @@ struct run {
 
 /* How often the restores have met the cases that the test is about. */
 static struct {
-    uint32_t complete, lossy, outdated, short_history;
+    uint32_t complete, lossy, outdated, without_old_records;
 } met;
 
 static bool one_in(struct run *run, uint64_t n)
@@ -667,7 +667,7 @@ static void check_jobs_and_rules(struct run *run, const struct expected *want)
             continue;
         revision = MAX(revision, rules_of(run, &want->decider, slot).revision);
         struct msg_delete_jobs jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
-        for (uint32_t i = 0; i < jobs.count && want->restore.report.short_history.count == 0; i++)
+        for (uint32_t i = 0; i < jobs.count && want->restore.report.without_old_records.count == 0; i++)
             check_job(run, want, jobs.items[i].job);
     }
     for (uint32_t slot = 0; slot < SLOTS; slot++)
@@ -687,10 +687,10 @@ static void check_slot(struct run *run, struct expected *want, uint32_t slot)
         return;
     check_time(run, want, slot);
 
-    /* Unless the restore says otherwise, it has the whole history. */
-    bool is_short = ranges_has(&want->restore.report.short_history, slot);
+    /* Unless the restore says otherwise, it has all old records. */
+    bool is_short = ranges_has(&want->restore.report.without_old_records, slot);
     ck_assert(!is_short || !expected->has_base);
-    met.short_history += is_short;
+    met.without_old_records += is_short;
     ck_assert(
         hash128_is_equal(sum_of_state(&want->result, slot, !is_short), sum_of_state(&want->decider, slot, !is_short)));
 }
@@ -813,7 +813,7 @@ START_TEST(restores_match_the_model)
         run_seed(strtoull(only, NULL, 10));
     for (uint64_t seed = 1; only == NULL && seed <= unit_rounds(SEEDS); seed++)
         run_seed(seed);
-    bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.short_history > 0;
+    bool has_met_all = met.complete > 0 && met.lossy > 0 && met.outdated > 0 && met.without_old_records > 0;
     bool is_full_run = only == NULL && unit_rounds(SEEDS) >= SEEDS; /* a shorter one may miss a rare case */
     ck_assert_msg(!is_full_run || has_met_all, "the histories leave out a case");
 }

@@ -38,7 +38,6 @@ struct request {
     struct selection selection;
     uint32_t user;
     uint64_t began[SLOTS], ended[SLOTS]; /* log indexes; ended 0: running */
-    bool is_cancelled[SLOTS];
 
     bool is_named; /* in the current undo */
 };
@@ -427,7 +426,6 @@ static void job_end(struct run *run, struct request *job, uint32_t slot, uint8_t
 {
     (void)past_apply(run->past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = {step, .job = job->id}});
     job->ended[slot] = last_index(run, slot);
-    job->is_cancelled[slot] = step != DELETE_JOB_END;
 }
 
 /* Carries out the oldest running job, in most slots to its end. */
@@ -442,7 +440,7 @@ static void draw_job_work(struct run *run, uint32_t c)
         if (job == NULL || one_in(run, 6))
             continue;
 
-        if (one_in(run, 20)) {
+        if (one_in(run, 10)) {
             job_end(run, job, slot, DELETE_JOB_END_HELD);
             continue;
         }
@@ -535,8 +533,7 @@ static enum stance job_stance(const struct run *run, const struct request *job, 
     bool had_own_job = false;
     for (const struct request *other = run->requests; other < run->requests + run->requests_count; other++)
         had_own_job |= other->kind == JOB && other->user == message->user;
-    bool is_sender_unclear =
-        has_user || had_own_job || message->forgetter != NULL || job->is_cancelled[slot] || selection->before_ms != 0;
+    bool is_sender_unclear = has_user || had_own_job || message->forgetter != NULL;
     return is_channel_unclear && is_sender_unclear ? MAY_ASK : IGNORES;
 }
 
