@@ -9,6 +9,7 @@ matches anything. `#> exit 22` is the expected exit code, if not 0. A comment `<
 section starts a new script with this number of nodes. They replace `localhost:5001` to `:5003`.
 A script begins in a temporary folder with links to the files of the repository.
 `/tmp/lethe`, and `build` before the name of a file, are replaced by a folder that is removed afterwards.
+`/usr/share/lethe`, where the package has its scripts, is replaced by `scripts`.
 """
 import glob
 import os
@@ -139,6 +140,7 @@ def run_page(runner, page, text):
 
             def replace(commands, cluster=cluster, folder=folder):
                 commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
+                commands = commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
                 return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
 
             environment = dict(

@@ -106,11 +106,11 @@ class Auditor:
                 check(found <= texts, f"the file of the {name} of {tenant.name} has {found - texts}")
 
     # ---- backups ---------------------------------------------------------------------------------
-    def restored_marks(self, *sources, flags=()):
+    def restored_marks(self, *sources):
         """Restores on a spare machine, and returns {mark: path} of the result."""
         spare = os.path.join(self.life.folder, "spare")
         shutil.rmtree(spare, ignore_errors=True)
-        self.site.tool("lethed", "restore", "--from", *sources, "--data-dir", spare, "--yes", *flags)
+        self.site.tool("lethed", "restore", "--from", *sources, "--data-dir", spare, "--yes")
         return marks_in(spare)
 
     def full_backups(self):

@@ -8,6 +8,8 @@ import ssl
 from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
 from tests.lib.guides import YOURS, blocks_of
 
+from .model import HOUR, marks_in
+
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
 SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
 IN_ORDERS = "# on your machine\ncd ~/orders\n"  # for a reader who begins in the middle of a guide
@@ -253,8 +255,8 @@ def read_an_old_backup(life):
 
 
 def wrong_delete(life):
-    """A room is cleared by mistake, and that is noticed some minutes later. The undo is tried on a spare machine."""
-    tenant, auditor = life.random.choice(life.tenants), life.auditor
+    """A room is cleared by mistake, and that is noticed hours later. The operator tries the undo, as the guide says."""
+    site, tenant = life.site, life.random.choice(life.tenants)
     room = tenant.archive  # nothing expires there
     file = room.messages[tenant.do_file(room)].file
     unwanted = tenant.send(room, tenant.new_message(tenant.name))
@@ -262,31 +264,36 @@ def wrong_delete(life):
     tenant.fill(room, 2, leaver)
     life.ordinary_day(tenants=[other for other in life.tenants if other is not tenant])
 
-    # Today's full backup is written. A delete and a new message follow, and a differential backup has both.
+    # Today's full backup is written. New messages and a delete follow, and the next hour's first backup has them.
+    tenant.fill(room, 1, tenant.name)
+    regretted = tenant.send(room, tenant.new_message(tenant.name))
+    all_marks = {message.mark for message in room.messages.values()}
     tenant.app("delete", room.channel, unwanted)
-    deleted_on_purpose = set(room.remove([unwanted]))
-    old = {message.mark for message in room.messages.values() if message.sender != leaver}
-    erased = {room.messages[seq].mark for seq in room.written_by(leaver)}
-    new = room.messages[tenant.send(room, tenant.new_message(tenant.name))].mark
+    room.remove([unwanted])
+    life.clocks.step(HOUR)
     life.cron.run_frequent()
 
-    # Before anyone notices the mistake, a user is erased, the files are swept, and cron runs again.
+    # Before anyone notices the mistake, a message is deleted again, a user is erased, and the files are swept.
     mistake = tenant.app("clear", room.channel)["delete_id"]
+    wanted = {one.mark for seq, one in room.messages.items() if one.sender != leaver and seq != regretted}
     room.remove(room.messages)
+    tenant.app("delete", room.channel, regretted)
     tenant.fill(room, 1, tenant.name)  # "Where is everything?"
     tenant.erase_user(leaver)
     tenant.add_user()
     tenant.sweep()
     tenant.settle()
-    life.cron.run_frequent()
+    for _ in range(2):
+        life.cron.run_frequent()
+        life.clocks.step(HOUR)
 
-    sources = auditor.full_backups()[-1], life.site.path("backups", "newest.diff")
-    found = set(auditor.restored_marks(*sources, flags=("--undo", mistake)))
-    check(not found & deleted_on_purpose, "the undo brings back a message that was deleted on purpose")
-    equal(old - found, set(), "what the undo has not brought back")
-    with life.known_fault("an undo brings back the messages of the day"):
-        check(new in found, "the schedule has replaced the only differential backup that had them")
-    with life.known_fault("an undo brings back nothing of a person who was erased later"):
-        check(not erased & found, f"{len(erased & found)} of her messages are back")
+    _, find, _, back_up, _, undo, *_, erase_copies, _ = blocks_of("undo.md", "sh")
+    selection = "--operator cleanup --since -2d -o ndjson"
+    check(selection in find, f"undo.md no longer has '{selection}'")
+    site.as_you(find.replace(selection, f"{room.channel} -o ndjson | grep '\"{mistake}\"'") + back_up + undo)
+    returned = all_marks & set(marks_in(site.path("undone")))
+    site.as_you(erase_copies)
+
+    equal(returned, wanted, "what the undo brings back")
     with life.known_fault("a sweep keeps the files that an undo needs"):
         check(tenant.app("download", file), "the file of a message that has returned is gone")
