@@ -438,6 +438,18 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
 
 /* ---- all slots ------------------------------------------------------------------------------------- */
 
+/* Returns the time of the report if no slot is complete: the earliest one of the slots that have a source. */
+static uint64_t time_of_outdated(const struct restore *restore, const struct restore_report *report)
+{
+    if (report->outdated_count == 0)
+        return restore->plan.cluster.began_ms;
+
+    uint64_t ret = UINT64_MAX;
+    for (uint32_t i = 0; i < report->outdated_count; i++)
+        ret = MIN(ret, report->outdated[i].known_ms);
+    return ret;
+}
+
 enum err restore_fill(struct restore *restore, const struct restore_stores *stores, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
@@ -455,7 +467,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
     if (ret->known_ms == UINT64_MAX)
-        ret->known_ms = restore->plan.cluster.began_ms;
+        ret->known_ms = time_of_outdated(restore, ret);
     if (err == OK)
         err = msg_spread(stores->result, known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 

@@ -337,6 +337,32 @@ START_TEST(a_differential_backup_must_have_all_deleted_ranges)
 }
 END_TEST
 
+START_TEST(without_a_complete_slot_the_time_is_that_of_the_oldest)
+{
+    begin();
+    send_some(2);
+    sources[1] = past_backup(past, NULL);
+    ck_assert_int_eq(past_restore(past, (const struct source *const[]){&sources[1]}, 1, NULL, &result), OK);
+    uint64_t backup_ms = result.report.known_ms;
+    ck_assert_uint_gt(backup_ms, 1000); /* later than the begin of the cluster */
+
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        past_new_term(past, slot);
+    sources[0] = past_directory(past);
+    struct store *store = memrestore_open(sources[0].disk, "test", 1, SLOTS);
+    struct store_batch *batch = store_batch_new(store);
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        store_put_slot_value(batch, slot, STORE_SLOT_QUARANTINE, bytes_of_string("1"));
+    ck_assert_ok(store_write(store, batch, true, why));
+    store_batch_free(batch);
+    store_close(store);
+
+    ck_assert(restore(2) == OK && result.report.outdated_count == SLOTS);
+    ck_assert_uint_eq(result.report.known_ms, backup_ms);
+    end();
+}
+END_TEST
+
 START_TEST(a_lost_log_takes_back_the_time)
 {
     begin();
@@ -763,7 +789,8 @@ Suite *suite_cases(void)
         sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
         a_replica_with_an_unknown_position_is_a_loss, a_replica_whose_rows_end_before_its_log_is_a_loss,
         a_replica_in_the_middle_of_an_install_is_a_loss, a_differential_backup_must_have_all_deleted_ranges,
-        a_lost_log_takes_back_the_time, the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
+        without_a_complete_slot_the_time_is_that_of_the_oldest, a_lost_log_takes_back_the_time,
+        the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
         other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
         an_undo_refuses_wrong_ids, an_undo_warns_of_what_expires_again,
         a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
