@@ -183,7 +183,7 @@ enum store_slot_key {
     STORE_SLOT_SUCCESSOR,          /* slot 0: the address of the cluster for which this node has stopped */
     STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last backup and the last full one ended, le64 each */
     STORE_SLOT_NAMES_REMOVED,      /* purge marker: user rows or blocks were removed, whose keys have names */
-    STORE_SLOT_UNUSED,             /* slot 0: since the restore, no client has written and no node has joined */
+    STORE_SLOT_UNUSED,             /* slot 0: a restored node is unused, or was turned away; see members/restored.c */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);

@@ -20,7 +20,7 @@ struct cluster_identity {
 /* What a node has to show when it meets a relative of its cluster (node/members/restored.c). */
 enum cluster_stage {
     CLUSTER_UNUSED,      /* blank, or restored and neither written to nor joined by another node */
-    CLUSTER_STOPPED,     /* the node has stopped for a relative */
+    CLUSTER_STOPPED,     /* the node has stopped for a relative, or was turned away by one and is still alone */
     CLUSTER_ALONE,       /* restored and written to, but no other node has joined */
     CLUSTER_ESTABLISHED, /* any other cluster */
     CLUSTER_STAGES

@@ -6,13 +6,18 @@
  * The later date proves nothing, so a restored cluster may do only as much as its stage shows (wire/identity.h):
  *
  *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets a
- *     relative, and it asks all listed nodes before it serves (grow.c). Nothing about that is stored, so it starts when
- *     the operator has stopped the relative.
- *   - Once a client has written to it, the node is *alone*. It stops the nodes of earlier relatives that return, or
- *     that have no majority. It does not stop a *living* node, which has been serving with a majority. It stops itself
- *     when it finds one.
+ *     relative, and it asks all listed nodes before it serves (grow.c). It starts again when the operator has stopped
+ *     the relative.
+ *   - Once a client has asked it to write, even in vain, the node is *alone*. It stops the nodes of earlier relatives
+ *     that return, or that have no majority. It does not stop a *living* node, which has been serving with a majority.
+ *     It stops itself when it finds one.
  *   - Once another node has joined, the cluster is *established*: an operator has given up that node's data for it. It
  *     also stops living nodes of earlier relatives, but only while it is living itself.
+ *
+ * A node that exits stores that it was *turned away*. Its next start may be the operator's choice, or only the first one
+ * after a power cut, and it cannot tell which. So it serves, but a write gives it no rights: it stops no one, and it
+ * stops itself for every relative that is alone or established. That ends when an operator chooses this node, by letting
+ * another node join it or by clearing its alarm.
  *
  * No node stops another one directly. A node stops itself, when it connects to the address of a member and reads the
  * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves again
@@ -41,11 +46,21 @@ enum {
 
 #define MOVE_ASIDE "move its data directory aside ('lethed restore --from DIR' can read it), and start it empty"
 
+/* The values of STORE_SLOT_UNUSED. A node that is neither unused nor turned away has no such row. */
+#define MARK_UNUSED "1" /* written by the restore */
+#define MARK_UNUSED_TURNED_AWAY "unused, turned away"
+#define MARK_TURNED_AWAY "turned away"
+
 /* ---- the standing of this node --------------------------------------------------------------- */
 
 static bool is_restored_alone(const struct node *node)
 {
     return node->membership->growth.is_restored && table_count_live(&node->membership->table) == 1;
+}
+
+static bool is_turned_away(const struct node *node)
+{
+    return node->membership->restored.was_turned_away && is_restored_alone(node);
 }
 
 static enum cluster_stage find_stage(const struct node *node)
@@ -55,6 +70,8 @@ static enum cluster_stage find_stage(const struct node *node)
         return CLUSTER_UNUSED;
     if (membership->restored.is_replaced)
         return CLUSTER_STOPPED;
+    if (is_turned_away(node))
+        return CLUSTER_STOPPED; /* it stops no one, but may have writes to save */
     return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
 }
 
@@ -98,9 +115,22 @@ static void watch_service(struct node *node)
 
 static void end_unused(struct node *node)
 {
-    if (!node->membership->restored.is_unused)
+    struct restored *restored = &node->membership->restored;
+    if (!restored->is_unused)
         return;
-    node->membership->restored.is_unused = false;
+    restored->is_unused = false;
+    struct bytes mark = restored->was_turned_away ? bytes_of_string(MARK_TURNED_AWAY) : BYTES_NONE;
+    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, mark);
+    disk_want_sync(node);
+}
+
+static void end_turned_away(struct node *node)
+{
+    struct restored *restored = &node->membership->restored;
+    if (!restored->was_turned_away)
+        return;
+    assert(!restored->is_unused); /* it has stopped or was joined, and an unused node does neither */
+    restored->was_turned_away = false;
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, BYTES_NONE);
     disk_want_sync(node);
 }
@@ -117,20 +147,39 @@ bool node_is_asking(const struct node *node)
 
 /* ---- giving way ------------------------------------------------------------------------------ */
 
+/* Writes on the loop, and not with the next job of the disk thread. So the node takes no request and adds no node between
+ * the meeting and its exit. */
+static enum err store_turned_away(struct node *node, struct why *why)
+{
+    struct store_batch *batch = store_batch_new(node->store);
+    store_put_slot_value(batch, 0, STORE_SLOT_UNUSED, bytes_of_string(MARK_UNUSED_TURNED_AWAY));
+    enum err err = store_write(node->store, batch, true, why);
+    store_batch_free(batch);
+    return err;
+}
+
 static void exit_for(struct node *node, const char *name, bool is_unused_too)
 {
     const char *advice =
         is_unused_too
             ? "that node was restored too, but a cluster is restored on one node only. Keep one of them. On each "
               "other node, move the data directory aside, and start the node empty"
-            : "to keep the running cluster, move the data directory of this node aside, and start this node empty: it "
-              "gets its data from the others. To go back to the backup instead, stop all other nodes, move their data "
+            : "if the other nodes have a majority, move the data directory of this node aside, and start this node "
+              "empty: it gets its data from them. If their majority is lost for good, stop them, and restore again "
+              "with their data directories as further sources of --from (guides/lose-the-majority.md). To go back to "
+              "the backup and give up all later writes and deletes, stop all other nodes, move their data "
               "directories aside, and start this node again";
     if (node->is_failed)
         return;
     log_error("node", "this node was restored, but another node runs with data of the same cluster: exiting",
               "other_node=%s hint=%s", LOG_QUOTED(name), LOG_QUOTED(advice));
-    node_fail(node, ERR_REPLACED, "a restored node yields to the cluster that it has found");
+
+    struct why why = {0};
+    enum err err = store_turned_away(node, &why);
+    if (err != OK)
+        node_fail(node, err, why.text);
+    else
+        node_fail(node, ERR_REPLACED, "a restored node yields to the cluster that it has found");
 }
 
 static void stop_serving(struct node *node, const char *address)
@@ -157,6 +206,8 @@ static bool must_stop_for(const struct node *node, const struct cluster_identity
 {
     if (theirs.stage != CLUSTER_ALONE && theirs.stage != CLUSTER_ESTABLISHED)
         return false;
+    if (is_turned_away(node))
+        return true;
     if (!cluster_identity_is_later(identity, node_identity(node)))
         return is_restored_alone(node) && theirs.is_living;
 
@@ -170,6 +221,7 @@ static void follow_operator(struct node *node)
     if (!restored->is_replaced || alarm_is_raised(node, NODE_ALARM_CLUSTER_REPLACED))
         return;
     restored->is_replaced = false;
+    end_turned_away(node);
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
@@ -262,7 +314,10 @@ enum err restored_boot(struct node *node, struct why *why)
     struct bytes stored;
     store_value_init(&value);
     enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_UNUSED, &value, &stored);
-    node->membership->restored.is_unused = err == OK;
+    if (err == OK) {
+        node->membership->restored.is_unused = !bytes_is_equal(stored, bytes_of_string(MARK_TURNED_AWAY));
+        node->membership->restored.was_turned_away = !bytes_is_equal(stored, bytes_of_string(MARK_UNUSED));
+    }
 
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_SUCCESSOR, &value, &stored);
@@ -289,8 +344,10 @@ void restored_tick(struct node *node)
     struct membership *membership = node->membership;
     if (membership->growth.may_serve)
         atomic_store(&node->is_asking, false);
-    if (table_count_live(&membership->table) > 1)
+    if (table_count_live(&membership->table) > 1) {
         end_unused(node);
+        end_turned_away(node);
+    }
     watch_service(node);
 
     if (node->now_ms - membership->restored.rival_ms >= GONE_MS)

@@ -100,9 +100,10 @@ enum { RELATIVES_MAX = 8 };
 
 /* State of restored.c. */
 struct restored {
-    bool is_unused;    /* since the restore, no client has written and no node has joined */
-    bool is_replaced;  /* this node has stopped for a relative of its cluster, and serves nothing */
-    uint64_t rival_ms; /* when a relative for which this node must stop last answered */
+    bool is_unused;       /* since the restore, no client has written and no node has joined */
+    bool was_turned_away; /* it has exited for a relative, and no operator has chosen it since */
+    bool is_replaced;     /* this node has stopped for a relative of its cluster, and serves nothing */
+    uint64_t rival_ms;    /* when a relative for which this node must stop last answered */
     /* The first and the last tick of the latest period in which this node served with a majority. */
     uint64_t served_since_ms, served_until_ms;
     /* The relatives that were met last, for the alarm old_nodes. */
