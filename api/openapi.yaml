@@ -3854,8 +3854,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/SeqRange'
-          minItems: 1
           maxItems: 10000
+          description: may be empty only together with `keep` or `before`
         seqs:
           type: array
           items:
@@ -3887,18 +3887,19 @@ components:
         clamp:
           type: boolean
       description: >-
-        Exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
+        Select the messages with one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
         Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
-        request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, then delete these.
-        The range of `keep` and `before` begins at seq 1, and so includes the older messages that are deleted already.
+        request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`. Then send these together
+        with the original `keep` or `before`, also if the list is empty. Only the `ranges` are deleted, but the delete
+        log learns what you have asked for. No undo then brings back the messages that were gone already.
     DeleteResult:
       type: object
       properties:
         delete_id:
           description: >-
             The id of the last record. A request for messages that are deleted already has a record too, so that no undo
-            brings them back. null if the request covers no seq, or if it repeats such a request with the same `ranges`,
-            `operator` and `reason`, and without `erase`.
+            brings them back. null if the request can mean no message, or if it repeats such a request with the same `operator`
+            and `reason`, and without `erase`.
           type:
           - string
           - 'null'
@@ -4218,6 +4219,9 @@ components:
       - name
     DeleteRecord:
       type: object
+      description: >-
+        A request that has found its messages gone has a record too, so that no undo brings them back. Its `deleted_count`
+        is 0. If it was a `keep` or a `before`, its `ranges` are empty, and `start_seq` and `end_seq` are 0.
       properties:
         delete_id:
           type: string

@@ -9,6 +9,28 @@
 
 enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job's id */
 
+/* What a delete by number or by time asks for. Its ranges have only the messages that it finds. This also covers those that
+ * are gone already, so that no undo brings them back. */
+struct delete_demand {
+    uint64_t last_seq;  /* the deleted messages up to this seq; 0: none */
+    uint64_t before_ms; /* but only those from before this time; 0: all */
+};
+
+/* A demand that deletes nothing is stored with its time rounded up. Otherwise each repetition of a request such as "older
+ * than 30 days" would be a new one. */
+static inline struct delete_demand delete_demand_rounded(struct delete_demand demand)
+{
+    enum { HOUR_MS = 3600 * 1000 };
+    uint64_t rest = (HOUR_MS - demand.before_ms % HOUR_MS) % HOUR_MS;
+    demand.before_ms += MIN(rest, UINT64_MAX - demand.before_ms);
+    return demand;
+}
+
+static inline bool delete_demand_covers(struct delete_demand demand, uint64_t seq, uint64_t timestamp_ms)
+{
+    return seq <= demand.last_seq && (demand.before_ms == 0 || timestamp_ms < demand.before_ms);
+}
+
 /* The texts are in UTF-8. */
 struct delete_origin {
     struct bytes request_id; /* id of the request or job that made the delete; empty in the origin that a job stores */
@@ -19,6 +41,7 @@ struct delete_origin {
     uint64_t replaced_version;
     /* The request or the job is an erasure, which no restore may undo. Not set in the origin that a job stores. */
     bool erases;
+    struct delete_demand demand;
 };
 
 #define DELETE_OPERATOR_RETENTION "retention"
@@ -52,6 +75,8 @@ static inline struct fields delete_origin_fields(const struct delete_origin *ori
         {"previous_index", FIELD_NUMBER, FIELD_AT(delete_origin, previous_index), UINT64_MAX},
         {"replaced_version", FIELD_NUMBER, FIELD_AT(delete_origin, replaced_version), UINT64_MAX},
         {"erase", FIELD_NUMBER, FIELD_AT(delete_origin, erases), 1},
+        {"demand_last_seq", FIELD_NUMBER, FIELD_AT(delete_origin, demand.last_seq), UINT64_MAX},
+        {"demand_before", FIELD_NUMBER, FIELD_AT(delete_origin, demand.before_ms), UINT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)origin};
 }

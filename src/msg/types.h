@@ -52,9 +52,8 @@ struct msg_delete_result {
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payload bytes; not sent to other nodes */
     uint64_t first_seq, last_seq, deleted_at_ms;
-    /* Only in a preview: the last seq of a forgotten channel with this name that an undo could still bring back; 0: none.
-     * A DELETE up to this seq seals it (store/forgotten.h). */
-    uint64_t unsealed_seq;
+    /* Only in a preview: what the request asks for beyond `ranges`. Its command needs that, even if it has no ranges. */
+    struct delete_demand demand;
 };
 
 struct msg_edit_result {
@@ -228,6 +227,8 @@ struct msg_delete_request {
     uint64_t keep, before_ms;
     bool clamp; /* cut ranges at the last seq instead of failing */
     bool erase; /* KEEP, BEFORE: also select the already deleted seqs before the first message that is kept */
+    /* KEEP, BEFORE: delete `ranges`, which an earlier preview has found, and not what the form selects now */
+    bool has_plan;
 };
 
 struct msg_lags_query {

@@ -6,31 +6,38 @@
  * has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most one
  * seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
  *
- * The record of a request that has found its messages gone deletes no seq, and has no blocks. It has one row in that index
- * under a hash of the request, so that a repetition of the request finds it. */
+ * A note (record_is_note) deletes no seq, and has no blocks. It has one row in that index under a hash of the request,
+ * so that a repetition of the request finds it. */
 #include "store/internal.h"
 
 enum { LEVEL_MAX = 62, LEVEL_REQUEST = LEVEL_MAX + 1 };
 
+static uint64_t hash_pair(uint64_t hash, uint64_t first, uint64_t second)
+{
+    uint8_t encoded[2 * sizeof(uint64_t)];
+    for (size_t at = 0; at < sizeof(uint64_t); at++) {
+        encoded[at] = (uint8_t)(first >> 8 * at);
+        encoded[sizeof(uint64_t) + at] = (uint8_t)(second >> 8 * at);
+    }
+    return hash64_of(bytes_of(encoded, sizeof(encoded)), hash);
+}
+
 /* Returns a hash of what a request has asked for, who has asked, and why. It is stored, and must not change. */
 static uint64_t request_hash(const struct row_delete_record *row)
 {
-    uint64_t hash = hash64_of(row->origin.reason, hash64_of(row->origin.operator_name, 0));
-    for (uint32_t i = 0; i < row->ranges_count; i++) {
-        uint8_t encoded[2 * sizeof(uint64_t)];
-        for (size_t at = 0; at < sizeof(uint64_t); at++) {
-            encoded[at] = (uint8_t)(row->ranges[i].start >> 8 * at);
-            encoded[sizeof(uint64_t) + at] = (uint8_t)(row->ranges[i].end >> 8 * at);
-        }
-        hash = hash64_of(bytes_of(encoded, sizeof(encoded)), hash);
-    }
+    const struct delete_origin *origin = &row->origin;
+    uint64_t hash = hash64_of(origin->reason, hash64_of(origin->operator_name, 0));
+    hash = hash_pair(hash, origin->demand.last_seq, origin->demand.before_ms);
+    for (uint32_t i = 0; i < row->ranges_count; i++)
+        hash = hash_pair(hash, row->ranges[i].start, row->ranges[i].end);
     return hash;
 }
 
 static bool is_same_request(const struct row_delete_record *a, const struct row_delete_record *b)
 {
-    return bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
-           bytes_is_equal(a->origin.reason, b->origin.reason) &&
+    const struct delete_origin *x = &a->origin, *y = &b->origin;
+    return bytes_is_equal(x->operator_name, y->operator_name) && bytes_is_equal(x->reason, y->reason) &&
+           x->demand.last_seq == y->demand.last_seq && x->demand.before_ms == y->demand.before_ms &&
            bytes_is_equal(bytes_of(a->ranges, a->ranges_count * sizeof(*a->ranges)),
                           bytes_of(b->ranges, b->ranges_count * sizeof(*b->ranges)));
 }
@@ -41,10 +48,10 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
     bool is_forgotten = row->channel.id.len == 0;
-    if (is_forgotten || delete_is_edit(&row->origin))
+    if (is_forgotten || (row->deleted_count == 0 && !record_is_note(row)))
         return 0;
 
-    if (row->deleted_count == 0) {
+    if (record_is_note(row)) {
         if (visit != NULL) {
             struct store_key key;
             key_delete_block(&key, slot, row->channel, LEVEL_REQUEST, request_hash(row), row->log_index);

@@ -16,6 +16,19 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};
 }
 
+struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_demand demand)
+{
+    bool is_all_sealed = forgotten.sealed_seq >= forgotten.last_seq;
+    if (is_all_sealed || demand.last_seq == 0)
+        return forgotten;
+
+    if (demand.before_ms == 0)
+        forgotten.sealed_seq = MAX(forgotten.sealed_seq, MIN(demand.last_seq, forgotten.last_seq));
+    else
+        forgotten.sealed_ms = MAX(forgotten.sealed_ms, delete_demand_rounded(demand).before_ms);
+    return forgotten;
+}
+
 enum err store_get_forgotten(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct channel pseudonym, struct forgotten *ret)
 {
@@ -28,6 +41,6 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     if (err == OK)
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
-    *ret = (struct forgotten){row.end, .is_sealed = row.at_end.bytes != 0};
+    *ret = (struct forgotten){row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }

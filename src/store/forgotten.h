@@ -28,16 +28,25 @@ static inline bool channel_is_pseudonym(struct channel channel)
 
 struct forgotten {
     uint64_t last_seq; /* 0: the name has no row */
-    /* No undo may bring the channel back: an erasure has forgotten it, or a later request has asked to delete its
-     * messages. Such a request has no delete record, because a record would need the name. */
-    bool is_sealed;
+    /* The *seal*: what requests have asked to delete since. They have no records, because a record would need the name. No undo
+     * may bring back a message up to sealed_seq, or one from before sealed_ms. */
+    uint64_t sealed_seq, sealed_ms;
 };
+
+/* Returns the name with a seal that also covers `demand`. */
+struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_demand demand);
+
+static inline bool forgotten_is_equal(struct forgotten a, struct forgotten b)
+{
+    return a.last_seq == b.last_seq && a.sealed_seq == b.sealed_seq && a.sealed_ms == b.sealed_ms;
+}
 
 /* Returns the row of a forgotten name, to be stored with store_put_deleted. A range without messages has no use for its
  * totals, so they carry the seal. */
 static inline struct row_deleted row_forgotten(struct forgotten forgotten)
 {
-    return (struct row_deleted){.start = 1, .end = forgotten.last_seq, .at_end.bytes = forgotten.is_sealed};
+    return (struct row_deleted){1, forgotten.last_seq, .before_start.bytes = forgotten.sealed_seq,
+                                .at_end.bytes = forgotten.sealed_ms};
 }
 
 /* Reads the row of a forgotten name with one lookup.

@@ -48,7 +48,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
         return ERR_CORRUPT;
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
-    return err == OK && ret->record.ranges_count == 0 ? ERR_CORRUPT : err;
+    return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)

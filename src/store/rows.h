@@ -103,6 +103,21 @@ struct row_delete_record {
     struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
 };
 
+/* Whether the record only notes a request that has found its messages gone. Nothing has changed, so readers and consumers
+ * do not hear of it. Only such a record may have no ranges. */
+static inline bool record_is_note(const struct row_delete_record *record)
+{
+    const struct delete_origin *origin = &record->origin;
+    return record->deleted_count == 0 && delete_is_requested(origin) && !origin->erases &&
+           origin->previous_index == 0 && !record->trace.is_last;
+}
+
+/* Whether the record says which seqs it is about, as every record must. */
+static inline bool record_has_seqs(const struct row_delete_record *record)
+{
+    return record->ranges_count > 0 || (record_is_note(record) && record->origin.demand.last_seq != 0);
+}
+
 /* A dedup row lets a slot recognize a retried send. The row outlives its message, so it contains nothing of the
  * payload, and its key has only a hash of the sender and the client_msg_no (row_dedup_id). */
 struct row_dedup {

@@ -43,7 +43,7 @@ def mismatch(args, state, delete, least, gone):
     if "before" in form:
         return mismatch_of_age(form["before"], state, done, [seq for seq in left if seq <= least])
     keep = form.get("keep", 0)
-    if len(left) + gone < keep:
+    if delete.ranges and len(left) + gone < keep:
         return f"should keep {keep} messages, kept {len(left)} of at most {len(left) + gone}"
     overlooked = [seq for seq in left if seq <= least]
     return f"should keep {keep} messages, also kept {overlooked[:5]} of 1-{least}" if len(overlooked) > keep else None

@@ -101,7 +101,8 @@ class Channel:
         for start, end in delete.ranges:
             self.deleted.add(start, end)
         self.deleted_count += fresh
-        self.delete_version += 1
+        if fresh:  # the record of a request that has found its messages gone does not change the channel
+            self.delete_version += 1
         return fresh, before, wrong
 
     def tried(self, ranges):

@@ -430,10 +430,16 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
 
     /* A request that finds its messages gone has a record too, unless it repeats one that has. */
     struct witness_slot *at = &witness->slots[slot];
-    struct bytes request = BYTES_NONE;
-    if (result->deleted_count == 0 && delete_->ranges[0].start <= last_seq && delete_is_requested(&delete_->origin)) {
-        request = describe_request(witness, channel, delete_, last_seq);
-        result->logged |= !has_record_of(at, request);
+    bool is_note = !result->logged && !delete_->origin.erases;
+    if (!result->logged && delete_->ranges[0].start <= last_seq && delete_is_requested(&delete_->origin)) {
+        struct bytes request = is_note ? describe_request(witness, channel, delete_, last_seq) : BYTES_NONE;
+        result->logged = !is_note || !has_record_of(at, request);
+        if (result->logged && is_note) { /* the channel does not change */
+            add_record(at, index, 0, true);
+            at->records[at->records_count - 1].request = request;
+            result->first_seq = first_visible(channel, index);
+            return;
+        }
     }
     if (!result->logged)
         return;
@@ -444,7 +450,6 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
                 channel->messages[seq - 1].covered_index = index;
     channel->row_index = index;
     add_record(at, index, result->deleted_count, delete_is_requested(&delete_->origin));
-    at->records[at->records_count - 1].request = request;
     result->first_seq = first_visible(channel, index);
 }
 

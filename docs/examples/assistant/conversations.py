@@ -153,6 +153,7 @@ class Conversation:
 
     def delete(self) -> None:
         for channel in (self.channel, self.draft_channel):
+            lethe.clear(channel)  # also if it seems empty, so that no undo of a wrong delete brings it back
             while lethe.channel(channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
                 lethe.clear(channel)
 

@@ -55,17 +55,22 @@ static enum err append_seqs(const char *text, struct buf *body, struct why *why)
     return OK;
 }
 
-static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
+static void append_number_or_time(const struct ctl *ctl, struct buf *body)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    if (ctl->words_count > 1)
-        return append_ranges(ctl, body, why);
-    if (flags->seqs != NULL)
-        return append_seqs(flags->seqs, body, why);
     if (flags->has_keep || flags->is_all)
         jwrite_member_u64(body, "keep", flags->is_all ? 0 : flags->keep);
     else
         jwrite_member_text(body, "before", flags->before);
+}
+
+static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
+{
+    if (ctl->words_count > 1)
+        return append_ranges(ctl, body, why);
+    if (ctl->flags.seqs != NULL)
+        return append_seqs(ctl->flags.seqs, body, why);
+    append_number_or_time(ctl, body);
     return OK;
 }
 
@@ -106,12 +111,23 @@ static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jv
     return code;
 }
 
-static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, struct bytes ranges,
+static bool selects_seqs(const struct ctl *ctl)
+{
+    return ctl->words_count > 1 || ctl->flags.seqs != NULL;
+}
+
+/* Deletes the ranges of the dry run. They have only the messages that it has found, so the request also says what the
+ * command has asked for. No undo then brings back those that were gone already. */
+static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_node)
 {
     struct buf body = BUF_INIT;
     buf_append_string(&body, "{\"ranges\":");
-    buf_append_bytes(&body, ranges);
+    buf_append_bytes(&body, ranges->raw);
+    if (!selects_seqs(ctl))
+        append_number_or_time(ctl, &body);
+    else if (client_json_count(ranges) == 0) /* the channel may be forgotten, and its seqs are unknown */
+        jwrite_member_u64(&body, "keep", 0);
     if (ctl->flags.reason != NULL)
         jwrite_member_text(&body, "reason", ctl->flags.reason);
     if (ctl->flags.operator_name != NULL)
@@ -124,19 +140,6 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, str
         usleep(RETRY_MS * 1000);
         code = post(ctl, channel, &body, ret_node);
     }
-    buf_done(&body);
-    return code;
-}
-
-/* A channel without seqs may be a forgotten one. The cluster must hear of the request, so that no undo brings that channel
- * back. This selects no message, also if one has arrived since the dry run. */
-static int delete_nothing(struct ctl *ctl, const struct ctl_channel *channel)
-{
-    struct buf body = BUF_INIT;
-    struct jvalue *reply = NULL;
-    buf_printf(&body, "{\"keep\":%lld}", (long long)INT64_MAX);
-    int code = post(ctl, channel, &body, &reply);
-    client_json_free(reply);
     buf_done(&body);
     return code;
 }
@@ -198,15 +201,15 @@ int ctl_run_delete(struct ctl *ctl)
                                    "--keep, --before or --all");
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
-    bool has_no_seqs = client_json_count(ranges) == 0 && client_json_u64(planned, "last_seq", 0) == 0;
-    if (code == CTL_OK && !ctl->flags.is_dry_run && has_no_seqs)
-        code = delete_nothing(ctl, &channel);
-    if (code == CTL_OK && (ctl->flags.is_dry_run || client_json_count(ranges) == 0)) {
+    bool is_empty = client_json_count(ranges) == 0;
+    bool asks_nothing =
+        ranges == NULL || (is_empty && selects_seqs(ctl) && client_json_u64(planned, "last_seq", 0) > 0);
+    if (code == CTL_OK && (ctl->flags.is_dry_run || asks_nothing)) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
-        code = confirm(ctl, planned);
+        code = is_empty ? CTL_OK : confirm(ctl, planned);
         if (code == CTL_OK)
-            code = delete_ranges(ctl, &channel, ranges->raw, &done);
+            code = delete_ranges(ctl, &channel, ranges, &done);
         if (code == CTL_OK)
             code = show_delete(ctl, "deleted", done);
     }

@@ -20,7 +20,6 @@ struct delete_state {
     struct etag if_match;
     struct delete_parts parts;
     bool dry_run;
-    bool has_sealed; /* see delete_parts_seal */
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
@@ -81,7 +80,7 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
                           struct why *why)
 {
     const char *name = are_ranges ? "ranges" : "seqs";
-    if (list->kind != JVALUE_ARRAY || list->count == 0)
+    if (list->kind != JVALUE_ARRAY || (list->count == 0 && !state->request.has_plan))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a list with at least one item", name);
     if (list->count > DELETE_RANGES_MAX)
         return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %u are allowed", name, list->count,
@@ -153,7 +152,9 @@ static bool has(const struct jvalue *body, const char *name)
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
     bool range = has(body, "start_seq") || has(body, "end_seq");
-    int forms = range + has(body, "ranges") + has(body, "seqs") + has(body, "keep") + has(body, "before");
+    state->request.has_plan = has(body, "ranges") && (has(body, "keep") || has(body, "before"));
+    int forms = range + (has(body, "ranges") && !state->request.has_plan) + has(body, "seqs") + has(body, "keep") +
+                has(body, "before");
     if (forms != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
@@ -161,12 +162,13 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
                        forms);
     if (range) {
         struct range one = {0, 0};
-        enum err err = read_range(body, &one, why);
+        enum err read = read_range(body, &one, why);
         set_range(req, state, one.start, one.end);
-        return err;
+        return read;
     }
-    if (has(body, "ranges"))
-        return read_list(req, jvalue_find(body, "ranges"), true, state, why);
+    enum err err = has(body, "ranges") ? read_list(req, jvalue_find(body, "ranges"), true, state, why) : OK;
+    if (err != OK || (has(body, "ranges") && !state->request.has_plan))
+        return err;
     if (has(body, "seqs"))
         return read_list(req, jvalue_find(body, "seqs"), false, state, why);
     if (has(body, "keep")) {
@@ -314,15 +316,13 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-static void resolve(struct request *req);
-
-static void sealed(struct request *req)
+/* Refuses a delete of given seqs in a forgotten channel, after its demand has reached the seal. */
+static void refuse_beyond_last(struct request *req)
 {
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    req->queries_count = 0; /* drops the queries of the first read */
-    resolve(req);
+    write_refusal(req, ERR_END_BEYOND_LAST, &(struct why){.err = OK}, &(struct msg_delete_result){.last_seq = 0});
 }
 
 static void delete_resolved(struct request *req)
@@ -334,36 +334,25 @@ static void delete_resolved(struct request *req)
         return;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     const struct msg_delete_result *preview = &answer.preview;
-    if (err == OK && preview->unsealed_seq != 0 && !state->dry_run && !state->has_sealed) {
-        state->has_sealed = true;
-        delete_parts_seal(req, preview->unsealed_seq, sealed);
-        return;
-    }
-
     if (err == OK && state->if_match.kind != ETAG_NONE)
         err = check_if_match(req, &state->if_match, &why);
     if (err == OK)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
-    if (err != OK)
-        write_refusal(req, err, &why, preview);
-    else if (state->dry_run || preview->ranges_count == 0)
-        write_result(req, state, preview, 0);
-    else /* also if the messages are gone already: the delete log must know of the request */
-        send_ranges(req, state, preview->ranges, preview->ranges_count);
-}
 
-/* Reads the channel, to turn the request into ranges. */
-static void resolve(struct request *req)
-{
-    struct delete_state *state = req->state;
-    state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request);
-    request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
-    if (state->if_match.kind != ETAG_NONE)
-        request_ask(req, MSG_QUERY_CHANNEL);
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, delete_resolved);
+    /* A request is sent even if its messages are gone already: the slot must know of it, for an undo. */
+    bool is_read = err == OK || err == ERR_END_BEYOND_LAST;
+    bool has_demand = is_read && !state->dry_run && preview->demand.last_seq != 0;
+    if (has_demand)
+        state->parts.origin.demand = preview->demand;
+    if (err != OK && has_demand)
+        delete_parts_send(req, &state->parts, refuse_beyond_last);
+    else if (err != OK)
+        write_refusal(req, err, &why, preview);
+    else if (state->dry_run || (preview->ranges_count == 0 && !has_demand))
+        write_result(req, state, preview, 0);
+    else
+        send_ranges(req, state, preview->ranges, preview->ranges_count);
 }
 
 /* Whether the channel must be read before the delete is proposed. If not, applying the command makes all decisions.
@@ -388,7 +377,13 @@ static void start(struct request *req, struct delete_state *state, enum err err,
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
-    resolve(req);
+    state->request.channel = req->channel;
+    req->is_long = delete_parts_is_long(&state->request);
+    request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
+    if (state->if_match.kind != ETAG_NONE)
+        request_ask(req, MSG_QUERY_CHANNEL);
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, delete_resolved);
 }
 
 static struct delete_state *new_state(struct request *req)

@@ -40,15 +40,16 @@ static void part_done(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
+    if (req->call.err == OK && result->deleted.logged) {
+        add_log_index(req, parts, result->log_index);
+        parts->origin.previous_index = result->log_index;
+    }
     if (req->call.err != OK || result->deleted.ranges_count == 0) {
         parts->next(req);
         return;
     }
+
     struct msg_delete_result *deleted = &result->deleted;
-    if (deleted->logged) {
-        add_log_index(req, parts, result->log_index);
-        parts->origin.previous_index = result->log_index;
-    }
     parts->is_unchecked = false;
     forget_ranges(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
@@ -84,18 +85,6 @@ static void send(struct request *req)
     request_wait_calls(req, &req->call, 1, part_done);
 }
 
-void delete_parts_seal(struct request *req, uint64_t unsealed_seq, request_handler *next)
-{
-    /* If the name is in use again by now, these seqs are below the first message of the new channel. */
-    const struct range seqs = {1, unsealed_seq};
-    struct command command = {.kind = COMMAND_DELETE,
-                              .flags = COMMAND_CLAMP,
-                              .delete_ = {req->channel, &seqs, 1, .origin.request_id = bytes_of_string(req->id)}};
-    access_set_operator(req, &command.delete_.origin);
-    request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, next);
-}
-
 void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold)
 {
     char outcome[96] = "nothing was deleted";
@@ -117,9 +106,10 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
 {
     size_t size = parts->ranges_count * sizeof(*parts->ranges);
     parts->next = next;
-    parts->left = arena_alloc(&req->arena, size);
+    parts->left = arena_alloc(&req->arena, size + 1);
     parts->left_count = parts->ranges_count;
-    memcpy(parts->left, parts->ranges, size);
+    if (size > 0)
+        memcpy(parts->left, parts->ranges, size);
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);
     req->delete_parts = parts;

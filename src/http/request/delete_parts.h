@@ -9,7 +9,7 @@
 
 struct delete_parts {
     /* set by the caller; all in the request's arena */
-    const struct range *ranges; /* ascending */
+    const struct range *ranges; /* ascending; none only with origin.demand */
     uint32_t ranges_count;
     uint16_t flags;              /* enum command_flag */
     struct delete_origin origin; /* delete_parts_send adds the request id and the name of the caller's token */
@@ -33,9 +33,6 @@ bool delete_parts_is_long(const struct msg_delete_request *request);
 /* Sends the commands, and runs next when all ranges are deleted or a command has failed. req->call is then the call
  * of the last command. If all commands succeeded, its result has the ranges and counts of the whole delete. */
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next);
-/* Tells the slot that a request has asked to delete messages of a forgotten channel, so that no undo brings them back.
- * unsealed_seq: from the preview of the request. Runs next, with the outcome in req->call. */
-void delete_parts_seal(struct request *req, uint64_t unsealed_seq, request_handler *next);
 /* Begins the reply to a delete that `hold` has refused, like reply_problem_begin. Earlier parts may have been applied. */
 void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold);
 

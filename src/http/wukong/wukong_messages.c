@@ -328,8 +328,9 @@ static void range_resolved(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    if (preview.unsealed_seq != 0) {
-        delete_parts_seal(req, preview.unsealed_seq, range_sealed);
+    if (preview.demand.last_seq != 0) { /* the channel is forgotten, and its seal must cover the request */
+        state->parts.origin.demand = preview.demand;
+        delete_parts_send(req, &state->parts, range_sealed);
         return;
     }
     if (!preview.logged || preview.ranges_count == 0) { /* the whole range is after the last message */

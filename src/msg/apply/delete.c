@@ -11,6 +11,10 @@
  * those before its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited
  * messages are visited one by one, because an edit does not update the totals (edit.c).
  *
+ * A request that finds its messages gone changes nothing in the channel. It leaves a *note* in the delete log, so that an undo
+ * of the earlier delete keeps these messages deleted. One note serves all repetitions of the request, or a client that
+ * repeats it without end would fill the delete log.
+ *
  * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
  * command for the rest. */
@@ -18,6 +22,7 @@
 #include <string.h>
 
 #include "msg/apply/expiry.h"
+#include "store/forgotten.h"
 
 /* Work is counted in steps: one for each stored deleted range that is visited. All replicas must use the same values. */
 enum {
@@ -27,8 +32,9 @@ enum {
 
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
-    DELETE_NOTHING,     /* no range begins at or before the last seq, or the command is outdated (is_outdated) */
+    DELETE_NOTHING,     /* it asks for no seq up to the last one, or it is outdated (is_outdated) */
     DELETE_REPEATED,    /* all seqs were deleted before, and no new record is needed; nothing is written */
+    DELETE_NOTED,       /* all seqs were deleted before; only a note is written */
     DELETE_LOGGED,      /* the changes and a record are written */
     DELETE_OUTCOMES
 };
@@ -41,6 +47,7 @@ static const struct {
     [DELETE_BEYOND_LAST] = {ERR_END_BEYOND_LAST, false},
     [DELETE_NOTHING] = {OK, false},
     [DELETE_REPEATED] = {OK, true},
+    [DELETE_NOTED] = {OK, true},
     [DELETE_LOGGED] = {OK, true},
 };
 
@@ -304,29 +311,49 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
            now.max_bytes != planned->max_bytes || now.max_idle_ms != planned->max_idle_ms;
 }
 
-/* Sets *ret to whether the delete needs a delete record. It does if it removes a message. Otherwise:
- * - An erase does. It causes a purge even of messages deleted before, and its certificate needs the record.
- * - A later part of a request does. Each such record points to the previous one (previous_index), so that all can be
- *   found from the last.
- * - Any other request does too, so that an undo of the earlier delete keeps the messages deleted. But one record serves
- *   all repetitions of such a request, or a client that repeats it without end would fill the delete log. */
-static enum err needs_record(struct msg *msg, const struct head *head, const struct command *command,
-                             const struct removal *removal, bool *ret, struct why *why)
+/* Returns the record that the delete would have. */
+static struct row_delete_record record_of(const struct head *head, const struct command *command,
+                                          const struct removal *removal, uint64_t log_index)
 {
-    const struct delete_origin *origin = &command->delete_.origin;
-    *ret = removal->deleted_count > 0 || (command->flags & COMMAND_ERASE) != 0 || origin->previous_index != 0;
-    if (*ret || !delete_is_requested(origin))
-        return OK;
+    struct row_delete_record record = {.log_index = log_index,
+                                       .deleted_at_ms = command->time_ms,
+                                       .channel = head->channel,
+                                       .ranges = removal->ranges,
+                                       .ranges_count = removal->ranges_count,
+                                       .deleted_count = removal->deleted_count,
+                                       .already_deleted = removal->already_deleted,
+                                       .origin = command->delete_.origin};
+    record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
+    if (removal->ranges_count == 0) { /* there is nothing to purge or to certify */
+        record.origin.erases = false;
+        record.origin.previous_index = 0;
+    }
+    if (record_is_note(&record))
+        record.origin.demand = delete_demand_rounded(record.origin.demand);
+    return record;
+}
 
-    enum err err = msg_apply_flush(msg, why); /* the open batch may add or remove the record that is looked for */
+/* Decides what a delete writes. Two kinds have an ordinary record even if they remove no message:
+ * - An erase. It causes a purge even of messages deleted before, and its certificate needs the record.
+ * - A later part of a request. Each such record points to the previous one (previous_index), so that all can be found from
+ *   the last. */
+static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
+                               enum outcome *ret, struct why *why)
+{
+    if (!record_is_note(record)) {
+        bool is_idle_expiry =
+            record->deleted_count == 0 && !delete_is_requested(&record->origin) && !record->origin.erases;
+        *ret = is_idle_expiry || record->ranges_count == 0 ? DELETE_REPEATED : DELETE_LOGGED;
+        return OK;
+    }
+
+    enum err err = msg_apply_flush(msg, why); /* the open batch may add or remove the note that is looked for */
     if (err != OK)
         return err;
 
-    const struct row_delete_record request = {
-        .channel = head->channel, .ranges = removal->ranges, .ranges_count = removal->ranges_count, .origin = *origin};
-    bool is_recorded;
-    err = store_has_same_request(msg->store, msg->snapshot, head->slot, &request, &is_recorded);
-    *ret = !is_recorded;
+    bool is_noted;
+    err = store_has_same_request(msg->store, msg->snapshot, head->slot, record, &is_noted);
+    *ret = is_noted ? DELETE_REPEATED : DELETE_NOTED;
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
@@ -378,10 +405,11 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
 {
     assert(record->log_index > slot->applied.index); /* readers and deltas ask only for later records */
-    assert(record->ranges_count > 0);
+    assert(record_has_seqs(record));
     assert(holds_covering(&slot->rules.holds, record->channel) == NULL);
     store_put_delete_record(msg->batch, slot->id, record);
-    recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
+    if (!record_is_note(record))
+        recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
     slot_add(slot, row_delete_record_hash(slot->id, record));
     slot->state.delete_records++;
     slot->state_changed = true;
@@ -401,15 +429,7 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
     head->row.delete_version++;
     head_put_row(msg, slot, head, entry->index);
-    struct row_delete_record record = {.log_index = entry->index,
-                                       .deleted_at_ms = command->time_ms,
-                                       .channel = head->channel,
-                                       .ranges = removal->ranges,
-                                       .ranges_count = removal->ranges_count,
-                                       .deleted_count = removal->deleted_count,
-                                       .already_deleted = removal->already_deleted,
-                                       .origin = command->delete_.origin};
-    record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
+    const struct row_delete_record record = record_of(head, command, removal, entry->index);
     delete_put_record(msg, slot, &record);
     if ((command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
@@ -422,11 +442,11 @@ static void set_result(const struct entry *entry, const struct head *head, const
         return;
     struct msg_delete_result *ret = &entry->result->deleted;
     ret->err = outcomes[outcome].err;
-    ret->logged = outcome == DELETE_LOGGED;
+    ret->logged = outcome == DELETE_LOGGED || outcome == DELETE_NOTED;
     ret->first_seq = head_first_seq(head);
     ret->last_seq = head->last_seq;
     ret->deleted_at_ms = entry->command->time_ms;
-    if (!outcomes[outcome].has_counts)
+    if (!outcomes[outcome].has_counts || removal->ranges_count == 0)
         return;
     struct range *ranges = arena_alloc(&entry->result->arena, removal->ranges_count * sizeof(*ranges));
     ret->ranges = memcpy(ranges, removal->ranges, removal->ranges_count * sizeof(*ranges));
@@ -446,6 +466,28 @@ static bool may_mean_forgotten(const struct head *head, const struct command *co
     return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
 }
 
+/* Returns all that a command asks for as one demand, which may cover more. */
+static struct delete_demand demand_of(const struct command_delete *delete_)
+{
+    if (delete_->origin.demand.last_seq != 0)
+        return delete_->origin.demand;
+    return (struct delete_demand){.last_seq = delete_->ranges[delete_->ranges_count - 1].end};
+}
+
+static bool asks_for_seqs(const struct head *head, const struct command *command, const struct removal *removal)
+{
+    return removal->ranges_count > 0 || (head->last_seq > 0 && command->delete_.origin.demand.last_seq != 0);
+}
+
+/* Computes the changes and the outcome of a delete that asks for seqs. */
+static enum err plan(struct msg *msg, const struct head *head, const struct command *command, struct removal *removal,
+                     enum outcome *ret, struct why *why)
+{
+    enum err err = removal->ranges_count > 0 ? compute_changes(msg, head, removal, why) : OK;
+    const struct row_delete_record record = record_of(head, command, removal, 0);
+    return err == OK ? choose_outcome(msg, head, &record, ret, why) : err;
+}
+
 enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command *command = entry->command;
@@ -455,28 +497,28 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err == OK)
         err = take_ranges(msg, head, &command->delete_, &removal, why);
     if (err == OK && may_mean_forgotten(head, command))
-        err = forget_seal(msg, slot, entry, head->channel, why);
+        err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
         return err;
 
     enum outcome outcome = DELETE_NOTHING;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
-    } else if (removal.ranges_count > 0 && !is_outdated(slot, head, command)) {
+    } else if (asks_for_seqs(head, command, &removal) && !is_outdated(slot, head, command)) {
         if (head_is_changed(msg, head)) /* reads do not see the rows in the open batch */
             err = msg_apply_flush(msg, why);
         if (err == OK)
-            err = compute_changes(msg, head, &removal, why);
-        bool is_logged = false;
-        if (err == OK)
-            err = needs_record(msg, head, command, &removal, &is_logged, why);
+            err = plan(msg, head, command, &removal, &outcome, why);
         if (err != OK)
             return err;
-        outcome = is_logged ? DELETE_LOGGED : DELETE_REPEATED;
     }
 
-    if (outcome == DELETE_LOGGED)
+    if (outcome == DELETE_LOGGED) {
         write_changes(msg, slot, head, entry, &removal);
+    } else if (outcome == DELETE_NOTED) {
+        const struct row_delete_record note = record_of(head, command, &removal, entry->index);
+        delete_put_record(msg, slot, &note);
+    }
     set_result(entry, head, &removal, outcome);
     return OK;
 }
@@ -489,13 +531,9 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     if (err == OK)
         err = take_ranges(reader, head, &command->delete_, &removal, why);
     if (err == OK && may_mean_forgotten(head, command))
-        err = forget_find_unsealed(reader->store, reader->snapshot, slot->id, head->channel, &(uint64_t){0}, why);
-
-    if (err == OK && !is_beyond_last(head, command) && removal.ranges_count > 0) {
-        err = compute_changes(reader, head, &removal, why);
-        if (err == OK)
-            err = needs_record(reader, head, command, &removal, &(bool){false}, why);
-    }
+        err = forget_find(reader->store, reader->snapshot, slot->id, head->channel, &(struct forgotten){0}, why);
+    if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
+        err = plan(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
     reader->has_passed_damage = false; /* delete_apply reports the damage */
     return err;
 }

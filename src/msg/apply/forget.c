@@ -11,7 +11,7 @@
  *   channel with this name uses no seq again. A last delete record says that the channel is gone, and causes a purge.
  *
  * A later request to delete messages of the channel finds nothing, and cannot leave a record. It *seals* the row of the
- * pseudonym instead, so that no undo brings the messages back. An erasure seals it at once.
+ * pseudonym instead, so that no undo brings these messages back. An erasure seals all of them at once.
  *
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
@@ -67,12 +67,13 @@ static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
     struct forgotten old;
     enum err err = read_forgotten(forget->msg, forget->slot->id, pseudonym, &old, NULL);
     if (err == OK && seq > old.last_seq)
-        put_forgotten(forget->msg, forget->slot, pseudonym, old, (struct forgotten){seq, forget->erases});
+        put_forgotten(forget->msg, forget->slot, pseudonym, old,
+                      (struct forgotten){seq, .sealed_seq = forget->erases ? seq : 0});
     return err;
 }
 
 enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
-                     struct why *why)
+                     struct delete_demand demand, struct why *why)
 {
     if (slot->state.forgotten == 0)
         return OK;
@@ -83,28 +84,27 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
     enum err err = msg_apply_flush(msg, why); /* the seal may be in the open batch */
     if (err == OK)
         err = read_forgotten(msg, slot->id, pseudonym, &old, why);
-    if (err != OK || old.last_seq == 0 || old.is_sealed)
+    if (err != OK || forgotten_is_equal(old, forgotten_sealed(old, demand)))
         return err;
 
-    put_forgotten(msg, slot, pseudonym, old, (struct forgotten){old.last_seq, .is_sealed = true});
+    put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
     /* A delta has no rows of pseudonyms. So a replica that misses this entry needs a full copy, as after a FORGET. */
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     return OK;
 }
 
-enum err forget_find_unsealed(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                              struct channel channel, uint64_t *ret_last_seq, struct why *why)
+enum err forget_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, struct channel channel,
+                     struct forgotten *ret, struct why *why)
 {
     struct slot_state state;
-    struct forgotten found = {0};
+    *ret = (struct forgotten){0};
     enum err err = slot_read_state(store, snapshot, slot, &state, why);
-    if (err == OK && state.forgotten != 0) {
-        struct pseudonym space;
-        const struct msg reader = {.store = store, .snapshot = snapshot};
-        err = read_forgotten(&reader, slot, pseudonym_of(channel, state.name_key, &space), &found, why);
-    }
-    *ret_last_seq = found.is_sealed ? 0 : found.last_seq;
-    return err;
+    if (err != OK || state.forgotten == 0)
+        return err;
+
+    struct pseudonym space;
+    const struct msg reader = {.store = store, .snapshot = snapshot};
+    return read_forgotten(&reader, slot, pseudonym_of(channel, state.name_key, &space), ret, why);
 }
 
 enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key, uint64_t slot_base,

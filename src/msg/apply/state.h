@@ -362,12 +362,13 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
-/* Seals the name of a forgotten channel (store/forgotten.h), if `channel` has such a name. It may write the open batch. */
+/* Adds a demand to the seal of the forgotten channel with this name, if there is one. It may write the open batch. */
 MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
-                              struct why *why);
-/* Reads the last seq of the forgotten channel with this name; 0: there is none, or it is sealed. Thread: any */
-MUST_USE enum err forget_find_unsealed(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                       struct channel channel, uint64_t *ret_last_seq, struct why *why);
+                              struct delete_demand demand, struct why *why);
+/* Reads what the slot keeps of the forgotten channel with this name; last_seq 0: there is none. Thread: any */
+struct forgotten;
+MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              struct channel channel, struct forgotten *ret, struct why *why);
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);

@@ -311,7 +311,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
             break;
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = take_edit(lookup, row->ranges[0].start, row->log_index);
-        else
+        else if (!record_is_note(row))
             take_record(lookup, row, &capacity);
         lookup->at.index = row->log_index;
     }

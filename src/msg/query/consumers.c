@@ -19,8 +19,12 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
         return OK;
     struct store_iter *iter =
         store_iter_delete_log(msg->store, snapshot, slot, NULL, progress->confirmed + 1, UINT64_MAX);
-    for (uint32_t seen = 1; *ret_ms == 0 && store_iter_next(iter); seen++) {
+    for (uint32_t seen = 0; *ret_ms == 0 && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (record_is_note(record)) /* the feed has no event for it */
+            continue;
+
+        seen++;
         const struct selection channel = selection_of_record(record->channel, record->trace);
         if (seen == RECORDS_MAX || consumer_filter_meets(filter, &channel))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS);

@@ -110,7 +110,7 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
  * FEED_FORGET. Only an empty channel can be forgotten, so the reader can drop all its messages of that channel. */
 static enum err add_record(struct feed_walk *walk, const struct row_delete_record *row, struct why *why)
 {
-    if (!may_match(walk->query->filter, row->channel))
+    if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
         return OK;
     if (row->channel.id.len > 0 && delete_is_edit(&row->origin) && row->ranges_count > 0)
         return add_edit(walk, row->channel, row->ranges[0].start, why);

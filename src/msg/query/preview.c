@@ -4,6 +4,7 @@
  * so all replicas delete the same seqs. This file reads only the rows of deleted ranges. A delete by time also reads
  * a few messages, to find the last one before that time. */
 #include "msg/query/view.h"
+#include "store/forgotten.h"
 
 struct preview {
     struct view *view;
@@ -60,16 +61,20 @@ static enum err resolve_before(struct preview *preview, uint64_t before_ms, stru
     return add_range(preview, view->first_seq, seq, false, why);
 }
 
+static enum err resolve_ranges(struct preview *preview, const struct msg_delete_request *request, struct why *why)
+{
+    enum err err = OK;
+    preview->count = 0;
+    for (uint32_t i = 0; err == OK && i < request->ranges_count; i++)
+        err = add_range(preview, request->ranges[i].start, request->ranges[i].end, request->clamp, why);
+    return err;
+}
+
 static enum err resolve(struct preview *preview, const struct msg_delete_request *request, struct why *why)
 {
     switch ((enum msg_delete_form)request->form) {
     case MSG_DELETE_RANGES:
-        for (uint32_t i = 0; i < request->ranges_count; i++) {
-            enum err err = add_range(preview, request->ranges[i].start, request->ranges[i].end, request->clamp, why);
-            if (err != OK)
-                return err;
-        }
-        return OK;
+        return resolve_ranges(preview, request, why);
     case MSG_DELETE_KEEP:
         return resolve_keep(preview, request->keep, why);
     case MSG_DELETE_BEFORE:
@@ -138,22 +143,70 @@ static enum err first_visible_after(const struct preview *preview, uint64_t *ret
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
-/* Makes the range of a `keep` or `before` delete cover all that the request asks for, also what is deleted already: from
- * seq 1 to just before the first kept message. An undo must not bring these messages back, and an erase must purge them.
- *
- * The times of deleted messages are unknown, so for `before` this may be more than it asks for. `keep` cannot mean the
- * last seqs, unless it is to purge everything but the messages that it keeps. */
-static enum err widen(struct preview *preview, const struct msg_delete_request *request, struct why *why)
+/* Finds the seq before the first message that the delete keeps, or the last seq if it keeps none. */
+static enum err find_front_end(const struct preview *preview, uint64_t *ret_seq, struct why *why)
+{
+    uint64_t kept = preview->view->first_seq;
+    enum err err = preview->count == 0 ? OK : first_visible_after(preview, &kept, why);
+    *ret_seq = kept == 0 ? preview->view->last_seq : kept - 1;
+    return err;
+}
+
+/* Returns what a request asks for among the seqs up to last_seq, whether they have messages or not. It may cover more: an
+ * unknown number of the last `keep` seqs are deleted, and the time of a deleted message is unknown. */
+static struct delete_demand demand_of(const struct msg_delete_request *request, uint64_t last_seq)
+{
+    switch ((enum msg_delete_form)request->form) {
+    case MSG_DELETE_KEEP:
+        return (struct delete_demand){.last_seq = last_seq - MIN(request->keep, last_seq)};
+    case MSG_DELETE_BEFORE:
+        return (struct delete_demand){request->before_ms == 0 ? 0 : last_seq, request->before_ms};
+    case MSG_DELETE_RANGES:
+        last_seq = request->ranges_count == 0 ? 0 : MIN(last_seq, request->ranges[request->ranges_count - 1].end);
+        break;
+    case MSG_DELETE_ALL:
+        break;
+    }
+    return (struct delete_demand){.last_seq = last_seq};
+}
+
+/* Completes a `keep` or `before` delete, whose ranges have only messages so far. */
+static enum err add_deleted_seqs(struct preview *preview, const struct msg_delete_request *request,
+                                 struct delete_demand *ret, struct why *why)
 {
     const struct view *view = preview->view;
-    uint64_t kept = view->first_seq;
-    enum err err = preview->count == 0 ? OK : first_visible_after(preview, &kept, why);
-    uint64_t end = kept == 0 ? view->last_seq : kept - 1;
-    if (request->form == MSG_DELETE_KEEP && !request->erase)
-        end = MIN(end, view->last_seq - MIN(request->keep, view->last_seq));
+    uint64_t front_end;
+    enum err err = find_front_end(preview, &front_end, why);
+    if (err != OK)
+        return err;
 
+    /* The same request should have the same demand when it is repeated, so that it needs no new record. The times of a
+     * channel never fall, so no message after the first one that is kept can be older. */
+    if (view->row.deleted_count > 0)
+        *ret = demand_of(request, request->form == MSG_DELETE_BEFORE ? front_end : view->last_seq);
+    if (ret->last_seq == 0 || ret->before_ms > view->last_timestamp_ms)
+        ret->before_ms = 0;
+
+    if (request->has_plan)
+        return resolve_ranges(preview, request, why);
+    if (!request->erase)
+        return OK;
+
+    /* An erase must also purge the messages that were deleted earlier, which may still be in the files. */
     preview->count = 0;
-    return err != OK || end == 0 ? err : add_range(preview, 1, end, false, why);
+    return front_end == 0 ? OK : add_range(preview, 1, front_end, false, why);
+}
+
+/* A channel without seqs may be a forgotten one. Sets *ret if the request asks for more of it than its seal covers. */
+static enum err find_demand_of_forgotten(const struct view *view, const struct msg_delete_request *request,
+                                         struct delete_demand *ret, struct why *why)
+{
+    struct forgotten forgotten;
+    enum err err = forget_find(view->store, view->snapshot, view->slot, view->channel, &forgotten, why);
+    const struct delete_demand demand = demand_of(request, forgotten.last_seq);
+    if (err == OK && !forgotten_is_equal(forgotten, forgotten_sealed(forgotten, demand)))
+        *ret = demand;
+    return err;
 }
 
 static enum err fill_result(const struct preview *preview, struct msg_delete_result *ret, struct why *why)
@@ -192,11 +245,12 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
         return OK;
     }
     struct preview preview = {.view = view};
-    uint32_t capacity = request->form == MSG_DELETE_RANGES ? request->ranges_count : 1;
+    uint32_t capacity = MAX(request->ranges_count, 1);
     preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
+    struct delete_demand demand = {0};
     err = resolve(&preview, request, why);
     if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = widen(&preview, request, why);
+        err = add_deleted_seqs(&preview, request, &demand, why);
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
@@ -204,8 +258,10 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     } else if (err == OK) {
         err = fill_result(&preview, ret, why);
     }
+
     if (err == OK && view->last_seq == 0)
-        err = forget_find_unsealed(view->store, view->snapshot, view->slot, view->channel, &ret->unsealed_seq, why);
+        err = find_demand_of_forgotten(view, request, &demand, why);
+    ret->demand = demand;
     return err;
 }
 

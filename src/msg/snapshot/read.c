@@ -100,7 +100,9 @@ bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor)
 
 bool snapshot_has_job(uint64_t since, const struct row_delete_job *job)
 {
-    return job->state == DELETE_JOB_RUNNING || job->is_partial || job->changed_index > since;
+    /* An undo needs the held ones before it reads the full backup. */
+    bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
+    return is_open || job->changed_index > since;
 }
 
 static bool note_job(void *jobs, const struct job_entry *entry)
@@ -115,7 +117,7 @@ static enum err find_jobs(struct msg_snapshot *snapshot, struct why *why)
     struct msg_source *source = snapshot->source;
     uint64_t since = snapshot_leaves_out_jobs(snapshot->since, source->state.floor) ? snapshot->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
-                                      jobs_all_of(JOB_INDEX_PARTIAL)};
+                                      jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
         err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &snapshot->jobs);

@@ -8,7 +8,7 @@
  * 2. The first record that covers the message after that source is undone (undo_ids.c), so this record has removed it.
  * 3. No other record covers it, and no other job selects it (undo_requests.c).
  * 4. It was not edited after that source.
- * 5. If an undone job has forgotten its channel, nothing has sealed that name since (store/forgotten.h).
+ * 5. If an undone job has forgotten its channel, the seal of that name does not cover it (store/forgotten.h).
  *
  * The sources come newest first, and the first one that has a message decides about it. Each message that an undone record
  * has removed either returns, or is reported with the reason why not.
@@ -113,18 +113,24 @@ static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *c
     return merge_fault(merge, store_iter_done(iter), why);
 }
 
-/* Sets channel->successor, unless the name was sealed, or was used and forgotten again. The records of such a channel in
- * between have no name, so what they have asked for is unknown. */
-static enum err find_successor(struct msg_merge *merge, struct undone_channel *channel,
-                               const struct listed_channel *old, struct why *why)
+/* Sets *ret to whether a message of a forgotten channel may return. It may not if the name was used and forgotten again: the
+ * records of that channel have no name, so what they have asked for is unknown. */
+static enum err check_seal(struct msg_merge *merge, const struct undone_channel *channel,
+                           const struct snapshot_row *message, bool *ret, struct why *why)
 {
     struct pseudonym space;
-    struct forgotten forgotten;
+    struct forgotten name;
     enum err err = store_get_forgotten(merge->options.store, NULL, merge->options.slot,
-                                       pseudonym_of(old->name, merge->state.name_key, &space), &forgotten);
-    if (err != OK || forgotten.is_sealed || forgotten.last_seq != channel->forgotten.last_seq)
-        return merge_fault(merge, err, why);
+                                       pseudonym_of(channel->name, merge->state.name_key, &space), &name);
+    bool is_sealed = message->is.number <= name.sealed_seq || message->is.message.timestamp_ms < name.sealed_ms;
+    *ret = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq && !is_sealed;
+    return merge_fault(merge, err, why);
+}
 
+/* Sets channel->successor: the channel that has the name now, or a new one. */
+static enum err take_successor(struct msg_merge *merge, struct undone_channel *channel,
+                               const struct listed_channel *old, struct why *why)
+{
     channel->successor = catalog_find(merge->decider, old->name);
     if (channel->successor == NULL)
         channel->successor = add_successor(merge, channel, old);
@@ -139,10 +145,12 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
     struct listed_channel *target = catalog_find(merge->decider, message->is.channel);
     enum err err = OK;
     if (target == NULL || target->row.number != channel->number) {
-        if (channel->successor == NULL && channel->forgotten.index != 0)
-            err = find_successor(merge, channel, message->listed, why);
+        bool may_return = false;
+        err = check_seal(merge, channel, message, &may_return, why);
+        if (err == OK && may_return && channel->successor == NULL)
+            err = take_successor(merge, channel, message->listed, why);
         bool is_in_order = message->is.message.timestamp_ms <= channel->latest_ms;
-        target = is_in_order ? channel->successor : NULL;
+        target = may_return && is_in_order ? channel->successor : NULL;
     }
 
     *ret = target != NULL && ranges_has(&target->deleted, message->is.number) ? target : NULL;
@@ -222,7 +230,7 @@ static enum err judge(struct msg_merge *merge, struct undone_channel *channel, c
 {
     struct undo *undo = merge->undo;
     uint64_t seq = message->is.number;
-    const struct claim *other = claims_find(&channel->later.others, seq);
+    const struct claim *other = undo_find_record(&channel->later, seq, message->is.message.timestamp_ms, removed_index);
     if (other != NULL) {
         const struct msg_kept kept = {.count = 1,
                                       .reason = MSG_KEPT_BY_DELETE,

@@ -52,10 +52,10 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_fault(merge, err, why);
 
-    /* A slot without a source, or without its old records, is a loss that the report lists anyway. */
-    if (found.count == 0 && merge->decider != NULL && !merge->result.lacks_old_records)
-        return why_set(why, ERR_NOT_FOUND,
-                       "slot %u does not know the job %.*s: check the id, and add a backup from after the job", slot,
+    /* A job begins in slot 0, and may not have reached the others. If slot 0 lacks its source or its old records, the report
+     * lists that as a loss anyway. */
+    if (found.count == 0 && slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records)
+        return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
     merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
     return OK;

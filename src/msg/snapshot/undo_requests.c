@@ -2,9 +2,9 @@
 /*
  * Finds the requests that an undo does not take back, and that have asked for the delete of a message too.
  *
- * A request for one channel has a record of all that it has asked for, also if the messages were gone already
- * (apply/delete.c). A job has records only of what it has found, so its selection decides. But an ended job has lost its
- * names. Such a job counts as selecting a message unless something shows that it does not:
+ * A request for one channel has a record of all that it has asked for, as ranges or as a demand, also if the messages
+ * were gone already (apply/delete.c). A job has records only of what it has found, so its selection decides. But an ended
+ * job has lost its names. Such a job counts as selecting a message unless something shows that it does not:
  *
  * - It has the numbers of the channels that its channel id or prefix selected (enum job_channels).
  * - At its end, it has removed the rows of its users from the index of users, or has listed them. So a row that is older than
@@ -80,7 +80,26 @@ void later_records_done(struct later_records *later)
     claims_done(&later->removers);
     claims_done(&later->others);
     ranges_done(&later->edited);
+    free(later->demands);
     *later = (struct later_records){0};
+}
+
+static bool includes(struct delete_demand demand, struct delete_demand other)
+{
+    bool is_later = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
+    return is_later && demand.last_seq >= other.last_seq;
+}
+
+/* An application that trims a channel makes one demand after another, and each includes the last. */
+static void add_demand(struct later_records *later, struct delete_demand demand, const struct row_delete_record *record)
+{
+    while (later->demands_count > 0 && includes(demand, later->demands[later->demands_count - 1].demand))
+        later->demands_count--;
+
+    later->demands =
+        alloc_grow(later->demands, later->demands_count, &later->demands_capacity, sizeof(*later->demands));
+    later->demands[later->demands_count++] =
+        (struct later_demand){demand, {.log_index = record->log_index, .erases = record->origin.erases}};
 }
 
 static void note_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
@@ -90,17 +109,33 @@ static void note_record(struct later_records *later, const struct row_delete_rec
         return;
     }
 
-    /* A retention limit always means the oldest messages. Its record only begins at the first one that was left. */
-    bool is_by_limit = delete_is_by_retention(&record->origin) &&
-                       !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
     for (uint32_t i = 0; i < record->ranges_count; i++) {
-        struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
+        const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
-        if (is_by_limit)
-            claim.seqs.start = 1;
         if (!is_undone)
             claims_add(&later->others, claim);
     }
+
+    /* A retention limit always means the oldest messages. Its range only begins at the first one that was left. */
+    struct delete_demand demand = record->origin.demand;
+    bool is_by_limit = delete_is_by_retention(&record->origin) &&
+                       !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
+    if (is_by_limit && record->ranges_count > 0)
+        demand.last_seq = record->ranges[record->ranges_count - 1].end;
+    if (!is_undone && demand.last_seq != 0)
+        add_demand(later, demand, record);
+}
+
+const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
+                                     uint64_t removed_index)
+{
+    const struct claim *ret = claims_find(&later->others, seq);
+    for (uint32_t i = 0; ret == NULL && i < later->demands_count; i++) {
+        const struct later_demand *one = &later->demands[i];
+        if (one->record.log_index > removed_index && delete_demand_covers(one->demand, seq, timestamp_ms))
+            ret = &one->record;
+    }
+    return ret;
 }
 
 /* Returns a map from numbers to the undone channels of the current source. A channel that has the name of a forgotten one
@@ -201,10 +236,11 @@ static enum answer selects(const struct row_delete_job *job, const struct undone
     return MIN(of_sender, of_channel);
 }
 
-/* A job that had ended when the message was removed has seen it, and left it. */
+/* A job that was done or cancelled when the message was removed has left it on purpose. A held one still wants it gone. */
 static bool covers(const struct row_delete_job *job, const struct row_message *message, uint64_t removed_index)
 {
-    bool had_ended = job->state != DELETE_JOB_RUNNING && job->ended_index < removed_index;
+    bool has_closed = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
+    bool had_ended = has_closed && job->ended_index < removed_index;
     bool is_old_enough = job->selection.before_ms == 0 || message->timestamp_ms < job->selection.before_ms;
     return !had_ended && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
@@ -236,6 +272,8 @@ static enum err read_jobs(struct msg_merge *merge, struct why *why)
     undo->jobs = (struct job_rows){0};
     undo->jobs_survey = undo->surveys;
     enum err err = add_jobs(merge, jobs_changed_after(undo->first_index), why);
+    if (err == OK)
+        err = add_jobs(merge, jobs_all_of(JOB_INDEX_HELD), why);
     return err == OK ? add_jobs(merge, jobs_all_of(JOB_INDEX_RUNNING), why) : err;
 }
 

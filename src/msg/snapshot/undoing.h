@@ -21,11 +21,19 @@ struct claims {
     uint32_t count, capacity;
 };
 
+/* The demand of a record that is not undone. */
+struct later_demand {
+    struct delete_demand demand;
+    struct claim record; /* without seqs */
+};
+
 /* What the delete log says of a channel, from the log index of the current source on. */
 struct later_records {
-    struct claims removers; /* all deletes. The first one of a seq has removed its message */
-    struct claims others;   /* the deletes that are not undone */
-    struct ranges edited;   /* owned */
+    struct claims removers;       /* all deletes. The first one of a seq has removed its message */
+    struct claims others;         /* the deletes that are not undone */
+    struct ranges edited;         /* owned */
+    struct later_demand *demands; /* owned; oldest first, without those that a later one includes */
+    uint32_t demands_count, demands_capacity;
 };
 
 struct kept_messages {
@@ -84,7 +92,7 @@ struct undo {
     struct undone_channel *channels, **last_channel;
     struct map *by_number; /* owned; of the channels */
 
-    /* The other jobs that had not ended by first_index, in their own arena. */
+    /* The other jobs that are held, or had not ended by first_index, in their own arena. */
     struct arena jobs_arena; /* owned */
     struct job_rows jobs;
     uint32_t jobs_survey; /* the value of `surveys` for which they were read */
@@ -111,6 +119,10 @@ MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);
 MUST_USE enum err undo_read_later_records(struct msg_merge *merge, struct why *why);
 void later_records_done(struct later_records *later);
 const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* NULL: no record covers it */
+/* Finds a record that is not undone, and has asked for a message too; NULL: there is none. removed_index: of the record that
+ * has removed the message. */
+const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
+                                     uint64_t removed_index);
 /* Finds the first job that selects a message, or that may; *ret is NULL if there is none. removed_index: of the record
  * that has removed the message. *ret is valid until the next undo_survey. */
 MUST_USE enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,

@@ -69,7 +69,7 @@ def ask_again(node):
     # Each way to delete leaves its trace, also in a forgotten channel.
     equal(served(node, "DELETE", "/v1/channels/2/acme-api")["delete_id"], None)
     ctl(node, "delete", "2/acme-tool", "--all", "--yes")
-    served(node, "DELETE", "/v1/channels/2/acme-short/messages/1", status=422)
+    served(node, "DELETE", "/v1/channels/2/acme-short/messages/2", status=422)
     wukong = {"channel_id": "acme-wukong", "channel_type": 2, "start_msg_seq": 1, "end_msg_seq": 3}
     served(node, "POST", "/messages/deleteRange", wukong)
 
@@ -111,7 +111,7 @@ def run(context):
         line["delete_id"] for line in map(json.loads, everything.splitlines()) if line["request_id"] == mistake
     )
     refused(context, sources, "--undo", "0-999999", text="no source knows the delete 0-999999")
-    refused(context, sources[:1], "--undo", mistake, text="does not know the job")
+    refused(context, sources[:1], "--undo", mistake, text="no source knows the job")
     refused(context, sources, "--undo", erasure, text="is an erasure")
     refused(context, sources, "--undo", of_job, text=f"add --undo {mistake}")
     refused(context, sources, "--undo", again, text="has deleted no message")

@@ -106,19 +106,38 @@ def test_the_repetitions_of_a_delete_share_a_record(daemon):
     client = Client(daemon)
     _, path = filled(client, "delete-repeated", 2100)
     odd = list(range(1, 2100, 2))  # two parts
-    forms = [{"seqs": odd}, {"keep": 2000}, {"before": "-1h"}]
+    forms = [{"seqs": odd}, {"keep": 2000}, {"before": "2020-01-01T00:00:00Z"}]
 
     def delete_ids():
         return [id for form in forms for id in client.post(f"{path}/deletes", form, expect=200).json["delete_ids"]]
 
     first, second = delete_ids(), delete_ids()
-    equal((len(first), len(second)), (3, 2))
+    equal((len(first), len(second)), (4, 2))
     equal(delete_ids() + delete_ids(), [])
     listed = client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]
     equal([one["delete_id"] for one in listed], first + second)
 
     again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
     equal((again["delete_id"], again["purged_everywhere"], again["already_deleted"]), (None, None, len(odd)))
+
+
+def test_ranges_with_keep_delete_only_the_ranges(daemon):
+    client = Client(daemon)
+    _, path = filled(client, "delete-planned")
+    planned = client.post(f"{path}/deletes", {"keep": 0, "ranges": [{"start_seq": 1, "end_seq": 3}]}, expect=200).json
+    equal((planned["deleted_count"], planned["first_seq"]), (3, 4))
+
+    # Without ranges, the request is only noted. Readers see no change, and the record has a proof like any other.
+    etag = client.get(f"{path}/messages", expect=200).headers["etag"]
+    noted = client.post(f"{path}/deletes", {"keep": 0, "ranges": []}, expect=200).json
+    equal((noted["deleted_count"], noted["ranges"], noted["first_seq"]), (0, [], 4))
+    equal(client.get(f"{path}/messages", expect=200).headers["etag"], etag)
+    listed = client.get(f"{path}/deletes?all=true", expect=200).json["deletes"][-1]
+    equal((listed["delete_id"], listed["ranges"], listed["deleted_count"]), (noted["delete_id"], [], 0))
+    client.get(f"/v1/deletes/{noted['delete_id']}?wait_for=applied", expect=200)
+
+    client.post(f"{path}/deletes", {"ranges": []}, expect=400)
+    client.post(f"{path}/deletes", {"ranges": [], "keep": 1, "before": "-1h"}, expect=400)
 
 
 def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):

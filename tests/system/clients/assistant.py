@@ -357,6 +357,21 @@ def test_a_legal_hold(site):
     user.ask("POST", "/ask/other", "three", expect=403)
 
 
+def test_a_conversation_that_is_empty_already_is_deleted_too(site):
+    """Someone may have emptied it by mistake. An undo of that must know of the user's delete."""
+    user = User(site)
+    page = Page(user)
+    user.ask("POST", "/ask/talk", "one")
+    site.say("1", END)
+    page.shows("one", "1")
+    deletes = f"/v1/channels/2/{user.id}%2Ftalk/deletes"
+    site.node.ask("POST", deletes, {"keep": 0}, expect=200)
+
+    user.ask("DELETE", "/conversation/talk")
+    records = site.node.ask("GET", f"{deletes}?all=true", expect=200).json["deletes"]
+    equal([record["deleted_count"] > 0 for record in records], [True, False])
+
+
 def test_answers_that_outlast_the_erasure(site):
     """The model yields another part, or ends, after the certificate was made."""
     user, text, port = User(site), secrets.token_hex(12), free_port()

@@ -316,6 +316,15 @@ def export_of_several_requests(nodes, call):
     call("clear", room)
 
 
+def test_a_clear_of_an_empty_channel_reaches_the_delete_log(_nodes, call):
+    """An undo of the first delete must know that the second has asked for the messages too."""
+    room = f"2/cleared-twice-{call.name}"
+    call("send", room, "a")
+    call("delete", room, 1)
+    cleared = call("clear", room)
+    equal((cleared["deleted_count"], cleared["delete_id"]), (0, call("deletes", room)[-1]["delete_id"]))
+
+
 def test_request_repeats_only_what_is_safe(nodes, call):
     path = f"/v1/channels/2/request-{call.name}/messages"
     with proxied(nodes, call) as faults:

@@ -362,6 +362,20 @@ def test_a_full_archive_loses_its_oldest_messages(site):
         equal(ann.texts(), ["2", "3", "4"], "the archive")
 
 
+def test_the_delete_of_an_empty_store_reaches_the_delete_log(site):
+    """Someone may have emptied the store by mistake. An undo of that must know of Prosody's delete."""
+    with site.prosody() as prosody, User(prosody, "ann") as ann:
+        ann.send(BOB, "while you were away")
+        node, deletes = site.cluster.node(1), site.channel_path(prosody, f"{HOST}/bob/offline") + "/deletes"
+        node.insist("POST", deletes, {"keep": 0}, expect=200)
+
+        def counts():
+            return [one["deleted_count"] for one in node.insist("GET", f"{deletes}?all=true").json["deletes"]]
+
+        with User(prosody, "bob"):  # a login empties the offline store
+            wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
+
+
 def test_the_erasure_in_other_archives_can_be_turned_off(site):
     with site.prosody("lethe_erase_everywhere = false") as prosody:
         with User(prosody, "ann") as ann:

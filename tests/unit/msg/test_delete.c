@@ -97,7 +97,7 @@ START_TEST(repeating_a_delete_is_harmless)
     ck_assert_uint_eq(channel.deleted_count, 5);
     ck_assert_uint_eq(channel.message_count, 5);
     ck_assert_uint_eq(channel.bytes, 5 * strlen("payload"));
-    ck_assert_uint_eq(channel.delete_version, 3);
+    ck_assert_uint_eq(channel.delete_version, 1);
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -314,26 +314,33 @@ START_TEST(previews_resolve_every_form)
     ck_assert_uint_eq(result.deleted_count, 6);
     ck_assert_uint_eq(result.first_seq, 0);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 3});
-    assert_ranges(result.ranges, result.ranges_count, "1-5"); /* 6, 9 and 10 remain */
+    assert_ranges(result.ranges, result.ranges_count, "3-5"); /* 6, 9 and 10 remain */
     ck_assert_uint_eq(result.first_seq, 6);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 2});
-    assert_ranges(result.ranges, result.ranges_count, "1-8");
+    assert_ranges(result.ranges, result.ranges_count, "3-8");
     ck_assert_uint_eq(result.first_seq, 9);
-    ck_assert_uint_eq(result.already_deleted, 4);
-
-    /* These delete nothing. They ask for what is gone in front, but not for one of the last `keep` seqs. */
-    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6});
-    assert_ranges(result.ranges, result.ranges_count, "1-2");
-    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 9});
-    assert_ranges(result.ranges, result.ranges_count, "1-1");
-    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 10}).logged);
-
+    ck_assert_uint_eq(result.already_deleted, 2);
+    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6}).logged);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
-    assert_ranges(result.ranges, result.ranges_count, "1-10");
+    assert_ranges(result.ranges, result.ranges_count, "3-10");
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 5000});
-    assert_ranges(result.ranges, result.ranges_count, "1-4");
+    assert_ranges(result.ranges, result.ranges_count, "3-4");
+    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000}).logged);
+
+    /* A demand also covers what is gone already. It does not change while the request asks for the same. */
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6});
+    ck_assert(result.demand.last_seq == 4 && result.demand.before_ms == 0);
+    ck_assert_uint_eq(preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 10}).demand.last_seq,
+                      0);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000});
-    ck_assert(result.end_seq == 2 && result.deleted_count == 0);
+    ck_assert(result.demand.last_seq == 2 && result.demand.before_ms == 3000);
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 20000});
+    ck_assert(result.demand.last_seq == 10 && result.demand.before_ms == 0);
+
+    /* With a plan, only its ranges are deleted. */
+    request = (struct msg_delete_request){.form = MSG_DELETE_KEEP, &(struct range){3, 3}, 1, .has_plan = true};
+    result = preview(&rig, request);
+    ck_assert(result.deleted_count == 1 && result.end_seq == 3 && result.demand.last_seq == 10);
 
     struct range ranges[] = {{1, 3}, {4, 6}, {9, 12}};
     request =

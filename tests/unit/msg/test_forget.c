@@ -119,13 +119,14 @@ START_TEST(no_delta_reaches_back_before_a_forget)
 }
 END_TEST
 
+/* Returns the last seq of the forgotten channel, unless all its seqs are sealed. */
 static uint64_t unsealed_seq(struct rig *rig)
 {
     struct msg_delete_result preview;
     const struct msg_delete_request request = {.channel = channel_of(name), .form = MSG_DELETE_ALL};
     rig_flush(rig);
     ck_assert_ok(msg_preview_delete(rig->msg, &request, &rig->arena, &preview, NULL, why));
-    return preview.unsealed_seq;
+    return preview.demand.last_seq;
 }
 
 START_TEST(a_later_delete_seals_the_name_once)
@@ -137,9 +138,9 @@ START_TEST(a_later_delete_seals_the_name_once)
     ck_assert_uint_eq(unsealed_seq(&rig), 2);
 
     /* Both deletes are in one batch. A replica that misses the first needs a full copy. */
-    ck_assert_int_eq(rig_delete(&rig, name, 1, 1).err, ERR_END_BEYOND_LAST);
-    uint64_t sealed_index = rig.index[slot];
     ck_assert_int_eq(rig_delete(&rig, name, 2, 2).err, ERR_END_BEYOND_LAST);
+    uint64_t sealed_index = rig.index[slot];
+    ck_assert_int_eq(rig_delete(&rig, name, 1, 2).err, ERR_END_BEYOND_LAST);
     ck_assert(unsealed_seq(&rig) == 0 && !has_name(&rig));
     (void)rig_check(&rig, slot);
 

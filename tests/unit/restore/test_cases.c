@@ -502,7 +502,7 @@ START_TEST(an_undo_refuses_wrong_ids)
     sources[0] = past_backup(past, NULL);
     (void)past_apply(past, 0, (struct command){COMMAND_EDIT, .edit = {room, 1, 1, .payload = bytes_of_string("new")}});
     uint64_t edit_index = past->logs[0].last.index;
-    for (uint32_t slot = 0; slot < SLOTS; slot++)
+    for (uint32_t slot = 0; slot < SLOTS - 1; slot++) /* it does not reach the last slot */
         (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
     (void)past_apply(
         past, 0,
@@ -523,7 +523,7 @@ START_TEST(an_undo_refuses_wrong_ids)
     const struct bytes jobs[] = {job.job, job.job, bytes_of_string("other")};
     wanted.jobs = jobs;
     wanted.jobs_count = 3;
-    assert_error(restore(2), ERR_NOT_FOUND, "does not know the job other");
+    assert_error(restore(2), ERR_NOT_FOUND, "no source knows the job other");
     wanted.jobs_count = 2;
     ck_assert(restore(2) == OK && result.report.returned == 1);
     end();

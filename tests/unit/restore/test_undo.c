@@ -19,6 +19,7 @@
 #include "past.h"
 
 enum { CHANNELS = 5, USERS = 4, STEPS = 170, MESSAGES_MAX = 600, REQUESTS_MAX = 200, SOURCES_MAX = 24 };
+enum { HOUR_MS = 3600 * 1000 };
 enum { UNDOS = 12, EPOCHS = 2, NO_USER = USERS };
 
 /* What a request says about a message. */
@@ -27,16 +28,17 @@ enum stance { IGNORES, MAY_ASK, ASKS };
 struct request {
     enum { PLAIN, EXPIRY, JOB } kind;
     bool erases;
-    uint32_t channel;           /* not of a job */
-    uint64_t indexes[2];        /* not of a job: its records; 0: none */
-    struct range seqs;          /* of a plain request that has deleted nothing; else zero */
-    struct bytes reason;        /* likewise */
+    uint32_t channel;    /* not of a job */
+    uint64_t indexes[2]; /* not of a job: its records; 0: none */
+    struct bytes asked;  /* of a plain request that has deleted nothing: what it asks for, and why. Otherwise empty */
+    struct bytes reason;
     const struct request *twin; /* an equal request whose record it shares; NULL: none */
 
     /* Of a job: */
     struct bytes id;
     struct selection selection;
     uint32_t user;
+    bool is_held[SLOTS];
     uint64_t began[SLOTS], ended[SLOTS]; /* log indexes; ended 0: running */
 
     bool is_named; /* in the current undo */
@@ -51,7 +53,7 @@ struct message {
     const struct request *remover;
     const struct request *forgetter; /* the job that has forgotten its channel; NULL: none */
     uint64_t forgotten_index;
-    bool has_lost_name;            /* since then, the name was deleted, forgotten again, or used for an older message */
+    bool has_lost_name;            /* since then, the name was forgotten again, or used for an older message */
     uint8_t stances[REQUESTS_MAX]; /* of the requests that are not jobs */
 };
 
@@ -64,7 +66,9 @@ struct run {
     struct request requests[REQUESTS_MAX];
     struct source sources[SOURCES_MAX];
     uint32_t messages_count, requests_count, sources_count, serial;
+    bool is_last_epoch;
     uint64_t floors[SLOTS];
+    uint64_t forgotten_seqs[CHANNELS]; /* the last seq of each name when it was last forgotten */
 };
 
 #define EACH_MESSAGE(run, one)                                                                                         \
@@ -155,6 +159,7 @@ static void lose_name(struct run *run, uint32_t c)
 
 static void draw_send(struct run *run, uint32_t c)
 {
+    run->past->time_ms += below(run, 3) * HOUR_MS;
     uint32_t user = one_in(run, 12) ? NO_USER : below(run, USERS);
     bool is_old = page_now(run, c).last_seq == 0 && one_in(run, 6);
     const struct message_body body = {past_text(run->past, "text %u", run->serial++), .from_uid = name_of(run, user)};
@@ -196,12 +201,13 @@ static void draw_limit(struct run *run, uint32_t c)
 
 /* ---- deletes in one channel ---------------------------------------------------------------------------- */
 
-static struct msg_delete_result apply_delete(struct run *run, struct request *request, struct range seqs,
+/* seqs: NULL if the command has only its demand. */
+static struct msg_delete_result apply_delete(struct run *run, struct request *request, const struct range *seqs,
                                              struct delete_origin origin)
 {
     uint32_t c = request->channel;
     const struct command command = {COMMAND_DELETE, COMMAND_CLAMP | (request->erases ? COMMAND_ERASE : 0),
-                                    .delete_ = {run->channels[c], &seqs, 1, .origin = origin}};
+                                    .delete_ = {run->channels[c], seqs, seqs != NULL, .origin = origin}};
     const struct msg_delete_result ret = past_apply(run->past, slot_at(run, c), command).deleted;
     note_removed(run, c, request);
     if (ret.logged)
@@ -212,32 +218,35 @@ static struct msg_delete_result apply_delete(struct run *run, struct request *re
 /* A request without a record of its own must be the repetition of one that has deleted nothing either. */
 static void find_twin(struct run *run, struct request *request)
 {
-    EACH_REQUEST (run, one)
-        if (one->kind == PLAIN && one->channel == request->channel && one->indexes[0] != 0 &&
-            one->indexes[0] > run->floors[slot_at(run, one->channel)] && bytes_is_equal(one->reason, request->reason) &&
-            one->seqs.start == request->seqs.start && one->seqs.end == request->seqs.end && request->twin == NULL)
+    EACH_REQUEST (run, one) {
+        bool has_record = one->kind == PLAIN && one->indexes[0] > run->floors[slot_at(run, one->channel)];
+        if (has_record && !one->erases && one->channel == request->channel &&
+            bytes_is_equal(one->asked, request->asked))
             request->twin = one;
+    }
     ck_assert_msg(request->twin != NULL, "a request has left no record");
     met.twins++;
 }
 
-/* Carries out a request as the HTTP API does. */
+/* Carries out a request as the HTTP API does, but with each range as a part of its own. */
 static void carry_out(struct run *run, struct request *request, const struct msg_delete_request *asked)
 {
     struct msg_delete_result preview;
-    struct delete_origin origin = {bytes_of_string("request"), bytes_of_string("op"), .reason = request->reason};
     ck_assert_ok(msg_preview_delete(run->past->now.msg, asked, &run->arena, &preview, NULL, why));
-    if (preview.unsealed_seq != 0)
-        (void)apply_delete(run, request, (struct range){1, preview.unsealed_seq}, origin);
-    if (preview.last_seq == 0)
-        lose_name(run, request->channel);
+    struct delete_origin origin = {bytes_of_string("request"), bytes_of_string("op"), request->reason,
+                                   .demand = preview.demand};
+    request->erases &= preview.ranges_count > 0; /* there is nothing to erase */
 
-    for (uint32_t i = 0; i < preview.ranges_count; i++) { /* each range as a part of its own */
-        const struct msg_delete_result result = apply_delete(run, request, preview.ranges[i], origin);
+    for (uint32_t i = 0; i < MAX(preview.ranges_count, preview.demand.last_seq != 0); i++) {
+        const struct msg_delete_result result =
+            apply_delete(run, request, preview.ranges_count > 0 ? &preview.ranges[i] : NULL, origin);
         origin.previous_index = request->indexes[0];
         if (i == 0 && result.deleted_count == 0)
-            request->seqs = preview.ranges[0];
-        if (!result.logged)
+            request->asked = past_text(run->past, "%u-%u %u %u %.*s", (unsigned)preview.start_seq,
+                                       (unsigned)preview.end_seq, (unsigned)preview.demand.last_seq,
+                                       (unsigned)((preview.demand.before_ms + HOUR_MS - 1) / HOUR_MS),
+                                       (int)request->reason.len, (const char *)request->reason.data);
+        if (!result.logged && preview.last_seq > 0)
             find_twin(run, request);
     }
 }
@@ -250,29 +259,35 @@ static uint64_t count_later(const struct msg_page *page, uint64_t seq)
     return count;
 }
 
-/* before, after: the channel before and after the request. */
-static enum stance stance_of(const struct msg_delete_request *asked, const struct message *message,
+/* before, after: the channel before and after the request. last_seq: the last one that its name has used. */
+static enum stance stance_of(const struct msg_delete_request *asked, const struct message *message, uint64_t last_seq,
                              const struct msg_page *before, const struct msg_page *after)
 {
-    bool is_in_front =
-        count_later(after, message->seq) == after->messages_count && find_seq(after, message->seq) == NULL;
+    if (find_seq(after, message->seq) != NULL)
+        return IGNORES;
+
+    /* An erase by number or time also purges all in front. The seal of a forgotten channel begins at seq 1. */
+    bool is_in_front = count_later(after, message->seq) == after->messages_count;
+    enum stance otherwise = asked->erase && is_in_front && asked->form != MSG_DELETE_RANGES ? MAY_ASK : IGNORES;
     switch ((enum msg_delete_form)asked->form) {
     case MSG_DELETE_ALL:
         return ASKS;
     case MSG_DELETE_RANGES:
-        for (uint32_t i = 0; i < asked->ranges_count; i++)
+        for (uint32_t i = 0; i < asked->ranges_count; i++) {
             if (asked->ranges[i].start <= message->seq && message->seq <= asked->ranges[i].end)
                 return ASKS;
-        return IGNORES;
+            if (before->last_seq == 0 && message->seq <= asked->ranges[i].end)
+                otherwise = MAY_ASK;
+        }
+        return otherwise;
     case MSG_DELETE_KEEP:
-        if (count_later(before, message->seq) >= asked->keep)
-            return ASKS;
-        return is_in_front && (asked->erase || message->seq + asked->keep <= before->last_seq) ? MAY_ASK : IGNORES;
+        return message->seq + asked->keep <= last_seq ? ASKS : otherwise;
     case MSG_DELETE_BEFORE:
-        /* A channel that was used again for an older message has times that fall. */
-        if (message->timestamp_ms < asked->before_ms && !message->has_lost_name)
+        if (message->has_lost_name) /* its name may have been used for an older message, so that the times fall */
+            return MAY_ASK;
+        if (message->timestamp_ms < asked->before_ms)
             return ASKS;
-        return is_in_front ? MAY_ASK : IGNORES;
+        return message->timestamp_ms < asked->before_ms + HOUR_MS ? MAY_ASK : otherwise;
     }
     return IGNORES;
 }
@@ -291,9 +306,10 @@ static void request_delete(struct run *run, uint32_t c, struct msg_delete_reques
     carry_out(run, request, &asked);
 
     const struct msg_page after = page_now(run, c);
+    uint64_t last_seq = MAX(before.last_seq, run->forgotten_seqs[c]);
     EACH_MESSAGE (run, one)
         if (one->channel == c)
-            one->stances[request - run->requests] = (uint8_t)stance_of(&asked, one, &before, &after);
+            one->stances[request - run->requests] = (uint8_t)stance_of(&asked, one, last_seq, &before, &after);
 }
 
 static void draw_delete(struct run *run, uint32_t c)
@@ -330,7 +346,7 @@ static void draw_expiry(struct run *run, uint32_t c)
     struct request *request = new_request(run, (struct request){EXPIRY, .channel = c});
     const struct delete_origin origin = {.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION),
                                          .reason = bytes_of_string(is_ttl ? DELETE_REASON_TTL : "max_age")};
-    (void)apply_delete(run, request, (struct range){is_ttl ? seq : page.messages[0].seq, seq}, origin);
+    (void)apply_delete(run, request, &(struct range){is_ttl ? seq : page.messages[0].seq, seq}, origin);
     EACH_MESSAGE (run, one)
         if (one->channel == c && (is_ttl ? one->seq == seq : one->seq <= seq))
             one->stances[request - run->requests] = ASKS;
@@ -407,11 +423,12 @@ static void job_forget(struct run *run, const struct request *job, uint32_t slot
     for (uint32_t i = 0; i < plan.count; i++) {
         struct command command = {COMMAND_FORGET, .forget = plan.commands[i]};
         uint32_t c = number_of(run, command.forget.channel);
-        bool had_seqs = page_now(run, c).last_seq > 0;
+        uint64_t last_seq = page_now(run, c).last_seq;
+        run->forgotten_seqs[c] = MAX(run->forgotten_seqs[c], last_seq);
         command.forget.origin = (struct delete_origin){job->id, .erases = job->erases};
         ck_assert(past_apply(run->past, slot, command).deleted.logged);
 
-        if (had_seqs)
+        if (last_seq > 0)
             lose_name(run, c);
         EACH_MESSAGE (run, one) {
             if (one->channel == c && one->forgetter == NULL) {
@@ -426,6 +443,7 @@ static void job_end(struct run *run, struct request *job, uint32_t slot, uint8_t
 {
     (void)past_apply(run->past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = {step, .job = job->id}});
     job->ended[slot] = last_index(run, slot);
+    job->is_held[slot] = step == DELETE_JOB_END_HELD;
 }
 
 /* Carries out the oldest running job, in most slots to its end. */
@@ -440,7 +458,7 @@ static void draw_job_work(struct run *run, uint32_t c)
         if (job == NULL || one_in(run, 6))
             continue;
 
-        if (one_in(run, 10)) {
+        if (one_in(run, 10) && run->is_last_epoch) { /* the next cluster would keep a held job */
             job_end(run, job, slot, DELETE_JOB_END_HELD);
             continue;
         }
@@ -515,7 +533,7 @@ static enum stance job_stance(const struct run *run, const struct request *job, 
 {
     const struct selection *selection = &job->selection;
     uint32_t slot = slot_at(run, message->channel);
-    bool had_ended = job->ended[slot] != 0 && job->ended[slot] < message->removed_index;
+    bool had_ended = job->ended[slot] != 0 && job->ended[slot] < message->removed_index && !job->is_held[slot];
     bool is_old_enough = selection->before_ms == 0 || message->timestamp_ms < selection->before_ms;
     if (had_ended || message->stored_index > job->began[slot] || !is_old_enough)
         return IGNORES;
@@ -772,6 +790,7 @@ static void begin_epoch(struct run *run, struct memdisk *restored, struct cluste
     run->past = past_new(restored, cluster);
     run->messages_count = run->requests_count = run->sources_count = 0;
     memset(run->floors, 0, sizeof(run->floors));
+    memset(run->forgotten_seqs, 0, sizeof(run->forgotten_seqs));
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         struct msg_delete_jobs running;
         const struct msg_jobs_query query = {slot, .list = MSG_JOBS_RUNNING};
@@ -808,6 +827,7 @@ static void run_seed(uint64_t seed)
     run->rng = rng_of(seed);
     arena_init(&run->arena);
     for (int epoch = 0; epoch < EPOCHS; epoch++, cluster.id[0]++) {
+        run->is_last_epoch = epoch == EPOCHS - 1;
         begin_epoch(run, restored, cluster);
         draw_history(run);
 

@@ -1,5 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- Prosody's interface for a store of the type "archive". Its methods return nil and a code if they fail.
+local array = require "util.array" -- an empty one is a list in JSON too
 local async = require "util.async"
 local new_id = require "util.id".medium
 local timers = require "util.timer"
@@ -288,12 +289,14 @@ end
 -- Returns how many items were deleted.
 function Archive:delete_from(channel, query)
     if not has_filter(query) and not query.after and not query.before and not query.truncate then
+        -- The range makes the request safe to repeat. `keep` says that it means all, also what is gone already, so that no
+        -- undo brings that back.
         local state = self.cluster:call("GET", channel.path)
-        if state.message_count == 0 then
-            return 0
+        local ranges = array()
+        if state.message_count > 0 then
+            ranges[1] = { start_seq = math.tointeger(state.first_seq), end_seq = math.tointeger(state.last_seq) }
         end
-        return self:delete_messages(channel,
-            { start_seq = math.tointeger(state.first_seq), end_seq = math.tointeger(state.last_seq) })
+        return self:delete_messages(channel, { keep = 0, ranges = ranges })
     end
     local filter, seqs, kept = self:filter_of(channel, query), {}, 0
     for seq in self.indexes:get(channel):select(filter, not query.reverse) do

@@ -68,8 +68,9 @@ class Edited(TypedDict):
 
 
 class Deleted(TypedDict):
-    delete_id: str | None  # None if nothing was left to delete
+    delete_id: str | None  # None if the delete log needs no record of the request
     ranges: list[SeqRange]
+    last_seq: int  # the last seq that the channel has had; 0 if it has had none, or is forgotten
     deleted_count: int
     already_deleted: int  # includes the messages of an attempt whose reply was lost
     purged_everywhere: bool | None  # False: the purge is pending, also with `erase`. None if delete_id is None

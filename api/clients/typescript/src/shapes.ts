@@ -71,9 +71,11 @@ export interface Edited {
 }
 
 export interface Deleted {
-  /** null if nothing was left to delete. */
+  /** null if the delete log needs no record of the request. */
   delete_id: string | null;
   ranges: SeqRange[];
+  /** The last seq that the channel has had; 0 if it has had none, or is forgotten. */
+  last_seq: number;
   deleted_count: number;
   /** Includes the messages of an attempt whose reply was lost. */
   already_deleted: number;
