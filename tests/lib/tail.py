@@ -113,11 +113,13 @@ def judge(tail, events):
             indexes.append(index)
         for start, end in model.pairs_of(data["ranges"]):
             told.add(start, end)
+    gone = model.Ranges()  # a record that only repeats earlier ones is a note, of which readers do not hear
     for event in events:
         if isinstance(event, model.Delete):
-            if event.index not in indexes and any(
-                seq in seen for start, end in event.ranges for seq in range(start, end + 1)
-            ):
+            removed = [seq for start, end in event.ranges for seq in range(start, end + 1) if seq not in gone]
+            for start, end in event.ranges:
+                gone.add(start, end)
+            if event.index not in indexes and any(seq in seen for seq in removed):
                 faults.append(f"delete {event.index} was not reported, although its messages were")
         elif event.seq not in seen and event.seq not in told:
             faults.append(f"message {event.seq} was reported neither as stored nor as deleted")
