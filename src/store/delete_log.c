@@ -126,11 +126,11 @@ static enum err read_first(struct store *store, const struct store_snapshot *sna
 }
 
 enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                const struct row_delete_record *request, bool *ret)
+                                const struct row_delete_record *request, uint64_t from_index, bool *ret)
 {
     struct store_key lower, upper;
     uint64_t log_index = 0, hash = request_hash(request);
-    key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, 0);
+    key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, from_index);
     key_delete_block(&upper, slot, request->channel, LEVEL_REQUEST, hash, UINT64_MAX);
     enum err err = read_first(store, snapshot, &lower, &upper, &log_index);
     *ret = false;

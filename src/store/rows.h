@@ -104,12 +104,12 @@ struct row_delete_record {
 };
 
 /* Whether the record only notes a request that has found its messages gone. Nothing has changed, so readers and consumers
- * do not hear of it. Only such a record may have no ranges. */
+ * do not hear of it. Only such a record may have no ranges. An erasure of seqs is no note: consumers must confirm it. */
 static inline bool record_is_note(const struct row_delete_record *record)
 {
     const struct delete_origin *origin = &record->origin;
-    return record->deleted_count == 0 && delete_is_requested(origin) && !origin->erases &&
-           origin->previous_index == 0 && !record->trace.is_last;
+    bool erases_seqs = origin->erases && record->ranges_count > 0;
+    return record->deleted_count == 0 && delete_is_requested(origin) && !erases_seqs && !record->trace.is_last;
 }
 
 /* Whether the record says which seqs it is about, as every record must. */

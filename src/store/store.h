@@ -306,10 +306,10 @@ MUST_USE enum err store_get_delete_job(struct store *store, const struct store_s
 MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        struct channel channel, uint64_t seq, struct range deleted_range,
                                        uint64_t *ret_log_index);
-/* Sets *ret to whether the delete log has a note (record_is_note) with the channel, the ranges, the demand, the operator
- * and the reason of `request`. */
+/* Sets *ret to whether the delete log has a note (record_is_note) from the log index from_index on, with the channel, the
+ * ranges, the demand, the operator and the reason of `request`. */
 MUST_USE enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                         const struct row_delete_record *request, bool *ret);
+                                         const struct row_delete_record *request, uint64_t from_index, bool *ret);
 /* The next two functions can be slow, because RocksDB steps over every removed row on the way. If the channel's row
  * is valid, prefer the functions of msg/inner.h.
  * Finds the message with the highest seq <= `seq`. */

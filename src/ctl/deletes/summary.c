@@ -46,7 +46,8 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
         buf_append_string(out, client_plural(record->deleted_count, "message").text);
     if (record->already_deleted > 0)
         buf_printf(out, ", and %llu deleted before", (unsigned long long)record->already_deleted);
-    buf_append_string(out, "; seq");
+    if (record->ranges_count > 0)
+        buf_append_string(out, "; seq");
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         buf_append_string(out, " ");
         ctl_print_range(record->ranges[i].start, record->ranges[i].end, out);

@@ -324,19 +324,32 @@ static struct row_delete_record record_of(const struct head *head, const struct 
                                        .already_deleted = removal->already_deleted,
                                        .origin = command->delete_.origin};
     record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
-    if (removal->ranges_count == 0) { /* there is nothing to purge or to certify */
-        record.origin.erases = false;
-        record.origin.previous_index = 0;
-    }
     if (record_is_note(&record))
         record.origin.demand = delete_demand_rounded(record.origin.demand);
     return record;
 }
 
-/* Decides what a delete writes. Two kinds have an ordinary record even if they remove no message:
- * - An erase. It causes a purge even of messages deleted before, and its certificate needs the record.
- * - A later part of a request. Each such record points to the previous one (previous_index), so that all can be found from
- *   the last. */
+/* Sets *ret to whether an earlier note says all that this one would. */
+static enum err is_noted_already(struct msg *msg, const struct head *head, const struct row_delete_record *note,
+                                 bool *ret, struct why *why)
+{
+    /* An erasure needs a purge and a certificate of its own. And each part of a request points to the previous one, so that
+     * all can be found from the last. */
+    *ret = false;
+    if (note->origin.erases || note->origin.previous_index != 0)
+        return OK;
+
+    enum err err = msg_apply_flush(msg, why); /* the open batch may add or remove the note that is looked for */
+    if (err != OK)
+        return err;
+
+    /* A demand is about the messages that were deleted before it. So it means more when the channel has changed since. */
+    uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
+    err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
+}
+
+/* Decides what a delete writes. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
 {
@@ -347,14 +360,10 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
         return OK;
     }
 
-    enum err err = msg_apply_flush(msg, why); /* the open batch may add or remove the note that is looked for */
-    if (err != OK)
-        return err;
-
     bool is_noted;
-    err = store_has_same_request(msg->store, msg->snapshot, head->slot, record, &is_noted);
+    enum err err = is_noted_already(msg, head, record, &is_noted, why);
     *ret = is_noted ? DELETE_REPEATED : DELETE_NOTED;
-    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
+    return err;
 }
 
 /* ---- writing the changes ----------------------------------------------------------------------- */
@@ -418,7 +427,6 @@ void delete_put_record(struct msg *msg, struct slot *slot, const struct row_dele
 static void write_changes(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
                           struct removal *removal)
 {
-    const struct command *command = entry->command;
     assert(removal->ranges_count > 0);
     assert(removal->deleted_count == 0 || removal->live_count > 0);
     assert_in_tests(is_covered(removal));
@@ -429,9 +437,14 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
     head->row.delete_version++;
     head_put_row(msg, slot, head, entry->index);
-    const struct row_delete_record record = record_of(head, command, removal, entry->index);
+}
+
+static void write_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
+                         const struct removal *removal)
+{
+    const struct row_delete_record record = record_of(head, entry->command, removal, entry->index);
     delete_put_record(msg, slot, &record);
-    if ((command->flags & COMMAND_ERASE) != 0)
+    if ((entry->command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
 }
 
@@ -513,12 +526,10 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
             return err;
     }
 
-    if (outcome == DELETE_LOGGED) {
+    if (outcome == DELETE_LOGGED)
         write_changes(msg, slot, head, entry, &removal);
-    } else if (outcome == DELETE_NOTED) {
-        const struct row_delete_record note = record_of(head, command, &removal, entry->index);
-        delete_put_record(msg, slot, &note);
-    }
+    if (outcome == DELETE_LOGGED || outcome == DELETE_NOTED)
+        write_record(msg, slot, head, entry, &removal);
     set_result(entry, head, &removal, outcome);
     return OK;
 }

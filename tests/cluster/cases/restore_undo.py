@@ -123,7 +123,8 @@ def run(context):
     for line in (
         "brings back 9 of 22",
         f"2/room-0: 1 message: also asked for by the delete {again}",
-        f"2/room-7: 1 message: possibly asked for by a later job that has removed its names, such as the erasure {erasure}",
+        "2/room-7: 1 message: possibly asked for by a later job that has removed its names, "
+        f"such as the erasure {erasure}",
         "2/acme-api: 1 message: the channel was forgotten, and its name was then deleted",
     ):
         expect(line in text, f"no '{line}' in: {text}")

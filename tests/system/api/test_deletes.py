@@ -136,6 +136,11 @@ def test_ranges_with_keep_delete_only_the_ranges(daemon):
     equal((listed["delete_id"], listed["ranges"], listed["deleted_count"]), (noted["delete_id"], [], 0))
     client.get(f"/v1/deletes/{noted['delete_id']}?wait_for=applied", expect=200)
 
+    # An erasure purges what was deleted before, also if it has no ranges.
+    erased = client.post(f"{path}/deletes", {"keep": 0, "ranges": [], "erase": True}, expect=200).json
+    status = client.get(f"/v1/deletes/{erased['delete_id']}?wait_for=purged&wait=25s", expect=200).json
+    equal(status["purged_everywhere"], True)
+
     client.post(f"{path}/deletes", {"ranges": []}, expect=400)
     client.post(f"{path}/deletes", {"ranges": [], "keep": 1, "before": "-1h"}, expect=400)
 

@@ -319,7 +319,7 @@ def export_of_several_requests(nodes, call):
 def test_a_clear_of_an_empty_channel_reaches_the_delete_log(_nodes, call):
     """An undo of the first delete must know that the second has asked for the messages too."""
     room = f"2/cleared-twice-{call.name}"
-    call("send", room, "a")
+    call("send", room, "a", from_uid="ann")
     call("delete", room, 1)
     cleared = call("clear", room)
     equal((cleared["deleted_count"], cleared["delete_id"]), (0, call("deletes", room)[-1]["delete_id"]))

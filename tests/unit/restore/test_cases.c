@@ -530,6 +530,31 @@ START_TEST(an_undo_refuses_wrong_ids)
 }
 END_TEST
 
+/* The first demand finds the message alive, and leaves it. The same demand after the mistake is a new request. */
+START_TEST(a_demand_counts_each_time_after_a_delete)
+{
+    begin();
+    send_some(2);
+    sources[0] = past_backup(past, NULL);
+    const struct command demand = {
+        COMMAND_DELETE, .delete_ = {room, .origin = {.request_id = bytes_of_string("trim"), .demand.last_seq = 1}}};
+    ck_assert(past_apply(past, 0, demand).deleted.logged);
+
+    struct msg_delete_id ids[2];
+    for (uint32_t i = 0; i < ARRAY_LEN(ids); i++) {
+        delete_one(i + 1, "mistake");
+        ids[i] = (struct msg_delete_id){0, past->logs[0].last.index};
+    }
+    ck_assert(past_apply(past, 0, demand).deleted.logged);
+    ck_assert(!past_apply(past, 0, demand).deleted.logged);
+    sources[1] = past_backup(past, &sources[0]);
+
+    undo = &(struct msg_undo){ids, .deletes_count = ARRAY_LEN(ids)};
+    ck_assert(restore(2) == OK && result.report.returned == 1);
+    end();
+}
+END_TEST
+
 /* The limit that has removed the message is still in force. */
 START_TEST(an_undo_warns_of_what_expires_again)
 {
@@ -792,7 +817,7 @@ Suite *suite_cases(void)
         without_a_complete_slot_the_time_is_that_of_the_oldest, a_lost_log_takes_back_the_time,
         the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
         other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
-        an_undo_refuses_wrong_ids, an_undo_warns_of_what_expires_again,
+        an_undo_refuses_wrong_ids, a_demand_counts_each_time_after_a_delete, an_undo_warns_of_what_expires_again,
         a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
         an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
         a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name,

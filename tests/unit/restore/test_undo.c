@@ -18,7 +18,7 @@
 #include "msg/jobs.h"
 #include "past.h"
 
-enum { CHANNELS = 5, USERS = 4, STEPS = 170, MESSAGES_MAX = 600, REQUESTS_MAX = 200, SOURCES_MAX = 24 };
+enum { CHANNELS = 5, USERS = 4, STEPS = 170, MESSAGES_MAX = 600, REQUESTS_MAX = 250, SOURCES_MAX = 24 };
 enum { HOUR_MS = 3600 * 1000 };
 enum { UNDOS = 12, EPOCHS = 2, NO_USER = USERS };
 
@@ -68,7 +68,8 @@ struct run {
     uint32_t messages_count, requests_count, sources_count, serial;
     bool is_last_epoch;
     uint64_t floors[SLOTS];
-    uint64_t forgotten_seqs[CHANNELS]; /* the last seq of each name when it was last forgotten */
+    uint64_t forgotten_seqs[CHANNELS];         /* the last seq of each name when it was last forgotten */
+    struct msg_delete_request trims[CHANNELS]; /* the last request by number or time, which an application repeats */
 };
 
 #define EACH_MESSAGE(run, one)                                                                                         \
@@ -235,7 +236,6 @@ static void carry_out(struct run *run, struct request *request, const struct msg
     ck_assert_ok(msg_preview_delete(run->past->now.msg, asked, &run->arena, &preview, NULL, why));
     struct delete_origin origin = {bytes_of_string("request"), bytes_of_string("op"), request->reason,
                                    .demand = preview.demand};
-    request->erases &= preview.ranges_count > 0; /* there is nothing to erase */
 
     for (uint32_t i = 0; i < MAX(preview.ranges_count, preview.demand.last_seq != 0); i++) {
         const struct msg_delete_result result =
@@ -332,6 +332,11 @@ static void draw_delete(struct run *run, uint32_t c)
     bool is_retried = one_in(run, 6) && asked.ranges_count < 2;
     for (int tries = is_retried ? 3 : 1; tries > 0; tries--)
         request_delete(run, c, asked);
+
+    if (asked.form == MSG_DELETE_KEEP || asked.form == MSG_DELETE_BEFORE)
+        run->trims[c] = asked;
+    else if (run->trims[c].keep + run->trims[c].before_ms != 0 && one_in(run, 2))
+        request_delete(run, c, run->trims[c]);
 }
 
 /* A ttl removes one message. A limit removes the oldest ones, and means all that are older too. */

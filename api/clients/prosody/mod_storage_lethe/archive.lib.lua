@@ -289,8 +289,8 @@ end
 -- Returns how many items were deleted.
 function Archive:delete_from(channel, query)
     if not has_filter(query) and not query.after and not query.before and not query.truncate then
-        -- The range makes the request safe to repeat. `keep` says that it means all, also what is gone already, so that no
-        -- undo brings that back.
+        -- The range makes the request safe to repeat. `keep` says that it means all, also what is gone already,
+        -- so that no undo brings that back.
         local state = self.cluster:call("GET", channel.path)
         local ranges = array()
         if state.message_count > 0 then
