@@ -680,6 +680,58 @@ START_TEST(an_undone_job_leaves_no_name)
 }
 END_TEST
 
+/* Deletes 20 messages with a job, forgets the room, and makes that job the one to undo. */
+static void forget_by_mistake(void)
+{
+    static const struct bytes id = {(const uint8_t *)"job", 3};
+    static const struct msg_undo mistake = {.jobs = &id, .jobs_count = 1};
+    const struct command_delete_job job = {DELETE_JOB_BEGIN, id, .selection = selection_of_channel(room)};
+    const struct command_delete delete_ = {room, &(struct range){1, 20}, 1, .origin.request_id = id};
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = delete_});
+
+    struct msg_forgets plan;
+    const struct msg_forgets_query query = {0, job.selection, .below_index = UINT64_MAX};
+    ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
+    struct command forget = {COMMAND_FORGET, .forget = plan.commands[0]};
+    forget.forget.origin = delete_.origin;
+    ck_assert(past_apply(past, 0, forget).deleted.logged);
+    undo = &mistake;
+}
+
+/* Someone may have lifted the limit after the backup. */
+START_TEST(a_forgotten_channel_returns_without_its_limits)
+{
+    begin();
+    send_some(20);
+    (void)past_apply(past, 0, (struct command){COMMAND_SET_RETENTION, .set_retention = {room, .max_messages = 1}});
+    sources[0] = past_backup(past, NULL);
+    forget_by_mistake();
+    sources[1] = past_backup(past, &sources[0]);
+
+    ck_assert(restore(2) == OK && result.report.returned == 20);
+    ck_assert(!result.report.returned_to[0].expires);
+    end();
+}
+END_TEST
+
+/* The times of a channel never fall, and an import has put an older message behind the forgotten ones. */
+START_TEST(no_message_returns_in_front_of_an_older_one)
+{
+    begin();
+    send_some(20);
+    sources[0] = past_backup(past, NULL);
+    forget_by_mistake();
+    const struct command_part part = {room, .messages = &(struct message_body){.payload = bytes_of_string("old")},
+                                      .originals = &(struct command_original){.timestamp_ms = 1}, .messages_count = 1};
+    ck_assert_int_eq(past_apply(past, 0, (struct command){COMMAND_APPEND, .append = {&part, 1}}).appends[0].err, OK);
+    sources[1] = past_backup(past, &sources[0]);
+
+    assert_error(restore(2), ERR_NOT_FOUND, "brings no message back");
+    end();
+}
+END_TEST
+
 START_TEST(a_differential_backup_does_not_grow_with_older_messages)
 {
     size_t first_len = 0;
@@ -820,6 +872,7 @@ Suite *suite_cases(void)
         an_undo_refuses_wrong_ids, a_demand_counts_each_time_after_a_delete, an_undo_warns_of_what_expires_again,
         a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
         an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
-        a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name,
-        a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete);
+        a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name, a_forgotten_channel_returns_without_its_limits,
+        no_message_returns_in_front_of_an_older_one, a_differential_backup_does_not_grow_with_older_messages,
+        a_large_differential_backup_is_complete);
 }
