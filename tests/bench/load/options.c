@@ -47,6 +47,7 @@ struct raw_flags {
     FLAG("stored", 0, NUMBER, &(options)->stored, "N", "chat: continue after N messages that were sent with the same --prefix, --seed and --channels", .max = 100000000000), \
     FLAG("sentences", 0, TEXT, &(options)->sentences, "FILE", "chat: the texts of messages, one on each line (default: from the changelogs of installed Debian packages)"), \
     FLAG("uniform", 0, SWITCH, &(options)->is_uniform, NULL, "chat: all rooms get the same number of messages"), \
+    FLAG("first-timestamp", 0, NUMBER, &(options)->first_timestamp_ms, "MS", "chat: import a history, in which message N has the timestamp MS + N (milliseconds since 1970); needs --clients 1", .min = 1, .max = 100000000000000), \
     FLAG("consistency", 0, TEXT, &(options)->consistency, "LEVEL", "of reads: linearizable or local (default: linearizable)"), \
     FLAG("numbers", 0, SWITCH, &(options)->has_numbers, NULL, "send a client_msg_no, and repeat requests of unknown outcome"), \
     FLAG("timeout", 0, TIME, &(options)->timeout_ms, "TIME", "time limit of each request (default: 15s)"), \
@@ -213,6 +214,9 @@ static void set_dependent(struct bench_options *options, const struct raw_flags 
 
 static enum err check_chat(const struct bench_options *options, const struct raw_flags *raw, struct why *why)
 {
+    /* The requests of several clients overtake each other, and a channel refuses a timestamp that goes back. */
+    if (options->first_timestamp_ms != 0 && (options->workload != BENCH_CHAT || options->clients != 1))
+        return why_set(why, ERR_BAD_PARAMETER, "--first-timestamp needs the workload chat and --clients 1");
     if (options->workload != BENCH_CHAT) {
         if (options->stored != 0 || options->sentences != NULL || options->is_uniform)
             return why_set(why, ERR_BAD_PARAMETER, "--stored, --sentences and --uniform need the workload chat");

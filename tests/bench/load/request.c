@@ -178,6 +178,11 @@ static void put_chat_message(struct load *load, uint64_t number, bool names_room
     PUT(out, "{");
     if (names_room)
         put_channel_members(load, out, message.room);
+    if (load->options->first_timestamp_ms != 0) {
+        PUT(out, "\"timestamp\":");
+        jwrite_u64(out, load->options->first_timestamp_ms + number);
+        PUT(out, ",");
+    }
     PUT(out, "\"from_uid\":\"user-");
     jwrite_u64(out, message.user);
     PUT(out, "\",\"client_msg_no\":\"");

@@ -60,3 +60,9 @@ def run(context):
     equal(got["failed"], 0, "failed reads and deletes")
     gone = 500 - len(stored())
     expect(0 < gone <= got["deleted"] + got["unknown"], f"{gone} messages are gone after {got}")
+
+    first_ms = 1700000000000
+    chat("-c", 1, "-b", 10, "-n", 2, "--channels", 1, "--prefix", "history-", "--first-timestamp", first_ms)
+    page = retry(lambda: node.ask("GET", "/v1/channels/2/history-0/messages?start_seq=1", expect=200), 60, "a page")
+    times = [message["timestamp"] - first_ms for message in page.json["messages"]]
+    equal(times, list(range(20)), "timestamps of a history")

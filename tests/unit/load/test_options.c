@@ -82,6 +82,7 @@ START_TEST(test_refusals)
                                           {"chat", "--size", "64", "not supported for chat"},
                                           {"chat", "--stored", "5", "needs the --prefix"},
                                           {"chat", "--mix", "page=100", "needs --stored"},
+                                          {"chat", "--first-timestamp", "1700000000000", "--clients 1"},
                                           {"verify", NULL, NULL, "needs --journal"}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct bench_options options;
