@@ -58,6 +58,6 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-quick ARGS='--seconds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
 	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \
-	    "once: bench-compare ARGS='--erasures --gb 0.02 --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
+	    "once: bench-compare ARGS='--erasures --gb 0.06 --parts all --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
 	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
 	    "once: bench-limits ARGS='--scale 0.01'"

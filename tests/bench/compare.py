@@ -3,8 +3,8 @@
 
     python3 -m tests.bench.compare [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
     python3 -m tests.bench.compare --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
-    python3 -m tests.bench.compare --erasures [--gb 2,9] [--blocked N] [--count N] [--stores DIR] [--busy]
-                                   [--only lethe] [--output FILE]
+    python3 -m tests.bench.compare --erasures [--gb 2,9] [--parts PART,...] [--count N] [--blocked N] [--stores DIR]
+                                   [--busy] [--output FILE]
     python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
@@ -15,8 +15,19 @@ docs/benchmarks.json. Nothing else should run on the machine.
 --chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node and on three, at the
 sizes of --millions. It counts CPU time and bytes, which hardly change if other programs run; say so with --busy.
 
---erasures erases messages and users beside steady sends on one node, and a message in PostgreSQL. It counts the bytes
-written. Each comparison keeps the stored results of the others.
+--erasures erases users beside steady sends on one node, and counts the bytes written. --parts selects from these:
+
+    plain             erasures of users beside sends alone
+    messages          erasures of single messages beside sends alone
+    chat              frequent and rare erasures in a real chat, with expiries, deletes and edits
+    routine           a routine purge in that chat, for its bytes
+    routine-erasures  a routine purge beside erasures, for the time until their certificates
+    blocked           plain and messages in the smallest store, without and with --blocked users
+    bulk              a bulk load in the smallest store, without and after erasures
+    postgresql        the erasure of a message in PostgreSQL
+
+The default is the first five, which run in a store of each size; `all` adds the others. A run replaces all stored
+results of its sizes, so give a trial another --output. Each comparison keeps the stored results of the others.
 """
 import argparse
 import contextlib
@@ -31,7 +42,7 @@ import tempfile
 
 from tests import lib
 
-from . import chat, erasures
+from . import chat, erasure_page, erasures
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
@@ -503,14 +514,22 @@ def rates_lines(report):
     return lines
 
 
+def json_path(page):
+    return os.path.splitext(page)[0] + ".json"
+
+
+def stored_results(page):
+    with contextlib.suppress(FileNotFoundError), open(json_path(page), encoding="utf8") as file:
+        return json.load(file)
+    return {}
+
+
 def save(path, results):
     """Writes the page and its JSON file, with the stored results that these do not replace."""
-    stored, report = os.path.splitext(path)[0] + ".json", {}
-    with contextlib.suppress(FileNotFoundError), open(stored, encoding="utf8") as file:
-        report = json.load(file)
+    report = stored_results(path)
     report.update(results)
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
-    with open(stored, "w", encoding="utf8") as file:
+    with open(json_path(path), "w", encoding="utf8") as file:
         json.dump(report, file, indent=1, sort_keys=True)
     lines = [
         "# Benchmarks",
@@ -522,17 +541,17 @@ def save(path, results):
         "",
     ]
     lines += chat.page_lines(report["chat"]) if "chat" in report else []
-    lines += erasures.page_lines(report["erasures"]) if "erasures" in report else []
+    lines += erasure_page.page_lines(report["erasures"]) if "erasures" in report else []
     lines += rates_lines(report) if "medians" in report else []
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(lines))
     print(f"wrote {path}")
 
 
-def conditions(options, flags):
+def conditions(options, flags, has_postgresql):
     """What a report of a comparison with PostgreSQL says about its run. Ends the program if PostgreSQL is missing."""
     programs = [lib.LETHED]
-    if "postgresql" in options.only.split(","):
+    if has_postgresql:
         if chat.postgresql_folder() is None:
             raise SystemExit("bench-compare: PostgreSQL is not installed (see --install)")
         programs.append(os.path.join(chat.postgresql_folder(), "postgres"))
@@ -544,7 +563,8 @@ def conditions(options, flags):
 
 
 def compare_chat(options):
-    report = conditions(options, f"--chat --millions {options.millions} --rounds {options.rounds}")
+    flags = f"--chat --millions {options.millions} --rounds {options.rounds}"
+    report = conditions(options, flags, "postgresql" in options.only.split(","))
     sizes = sorted(round(float(word) * 1e6) for word in options.millions.split(","))
     report.update(chat.measure(options.only.split(","), sizes, options.rounds))
     for run in report["runs"]:
@@ -553,15 +573,33 @@ def compare_chat(options):
     return 0
 
 
+def erasure_parts(text):
+    """Reads --parts."""
+    known = (*erasures.PARTS_OF_RUN, *erasures.COMPARISONS)
+    parts = known if text == "all" else text.split(",")
+    for part in parts:
+        if part not in known:
+            raise argparse.ArgumentTypeError(f"unknown part '{part}'; use all, or some of {','.join(known)}")
+    return parts
+
+
 def compare_erasures(options):
-    report = conditions(options, f"--erasures --gb {options.gb} --blocked {options.blocked} --count {options.count}")
+    parts = [part for part in options.parts if part != "postgresql" or part in options.only.split(",")]
     sizes = sorted(map(float, options.gb.split(",")))
+
+    # The page can have results of several runs, so each result names the run that it is from.
+    flags = f"--erasures --gb {options.gb} --parts {','.join(parts)} --count {options.count}"
+    flags += f" --blocked {options.blocked}" * ("blocked" in parts)
+    origin = conditions(options, flags, "postgresql" in parts)
+    origin.update(machine=machine(), commit=version_of(["git", "-C", lib.ROOT, "describe", "--always", "--dirty"]))
+
+    # Each result is saved at once, so that a later failure does not lose it.
+    report, measured = stored_results(options.output).get("erasures", {}), {}
     with tempfile.TemporaryDirectory(prefix="bench-erasures-") as folder:
-        report.update(
-            erasures.measure(options.only.split(","), sizes, options.blocked, options.count, options.stores or folder)
-        )
-    print("\n".join(erasures.table(report["runs"])))
-    save(options.output, {"erasures": report})
+        for name, figures in erasures.measure(parts, sizes, options.blocked, options.count, options.stores or folder):
+            report[name] = measured[name] = {**figures, "origin": origin}
+            save(options.output, {"erasures": report})
+    print("\n".join(erasure_page.tables(measured)))
     return 0
 
 
@@ -606,18 +644,16 @@ def main():
     parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
     parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
     parser.add_argument(
-        "--blocked",
-        type=int,
-        default=10000,
-        help="--erasures: blocked users of a last run (default: 10000); 0: no such run",
+        "--parts", type=erasure_parts, default=erasures.PARTS_OF_RUN, help="--erasures: what to measure (see above)"
     )
+    parser.add_argument("--blocked", type=int, default=10000, help="--erasures: blocked users (default: 10000)")
     parser.add_argument(
         "--count",
         type=int,
-        default=12,
+        default=8,
         choices=range(1, 100),
         metavar="N",
-        help="--erasures: of each kind (default: 12)",
+        help="--erasures: of each kind (default: 8)",
     )
     parser.add_argument(
         "--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again"

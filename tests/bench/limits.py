@@ -11,7 +11,6 @@ idle         CPU time and memory of idle nodes with 64 and 256 slots
 start        start time of a node with a million messages, after SIGKILL and after SIGTERM
 deletes      reads of a channel in which every second message is deleted, before and after compaction
 erasure      sends with and without 10,000 deletes per hour, and how long an immediate purge takes in a store of 10 GB
-purge        bytes that one node writes to erase a user who wrote in five rooms, in stores of 3 and 9 GB
 users        export and deletion of a million messages of one user in 10,000 channels, while others send 5,000
              messages/s and one node is down
 backlog      CPU time for each job when 100 and 1,000 jobs for one user each begin at once, and whether they end in
@@ -337,44 +336,6 @@ def erasure(report, scale):
             lib.wait_until(lambda: ask(target, path, timeout=60)["purged_everywhere"], 600, "the purge", pause=0)
             took.append(time.monotonic() - began)
         show(report, f"erasure: 1,000 messages in {gigabytes:g} GB", p50_s=statistics.median(took), worst_s=max(took))
-
-
-def purge(report, scale, sizes=(3, 9)):
-    with Nodes("--cluster-raft-log-retention-max-bytes=8MiB", count=1) as cluster:
-        node, stored = cluster.node(1), 0
-
-        def written_mb():
-            with open(f"/proc/{node.process.pid}/io", encoding="ascii") as file:
-                return int(dict(line.split(": ") for line in file)["wchar"]) / 1e6
-
-        def is_quiet():
-            before = written_mb()
-            time.sleep(5)
-            return written_mb() - before < 1
-
-        def write(user):
-            for room in range(5):
-                ask(node, f"/v1/channels/2/fill-{room * 199}/messages", {"payload": "hi", "from_uid": user}, timeout=60)
-
-        for gigabytes in (size * scale for size in sizes):
-            step = (gigabytes - stored) / 10
-            for _ in range(10):  # their messages are in all levels
-                write("ann")
-                write("bob")
-                fill([node], stored + step, stored, max(1, round(100 * scale)))
-                stored += step
-            # The first purge also moves the newest messages of others down, which RocksDB would do later anyway.
-            for user, when in (("ann", "after sends"), ("bob", "after a purge")):
-                lib.wait_until(is_quiet, 900, "the compactions end", pause=0)
-                before, cpu_before = written_mb(), cluster.cpu_s()[0]
-                job = ask(node, "/v1/messages:delete", {"from_uid": user, "erase": True}, timeout=60)["id"]
-                lib.retry(lambda job=job: ask(node, f"/v1/jobs/{job}/certificate", timeout=60), 900, "the certificate")
-                show(
-                    report,
-                    f"purge: five rooms in {gigabytes:g} GB, {when}",
-                    written_mb=round(written_mb() - before),
-                    cpu_s=cluster.cpu_s()[0] - cpu_before,
-                )
 
 
 def write_as(targets, user, messages, channels):
@@ -1146,7 +1107,6 @@ PARTS = {
     "start": start,
     "deletes": deletes,
     "erasure": erasure,
-    "purge": purge,
     "users": users,
     "backlog": backlog,
     "blocks": blocks,
