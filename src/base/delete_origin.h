@@ -66,6 +66,19 @@ static inline bool delete_is_requested(const struct delete_origin *origin)
     return !delete_is_by_retention(origin) && !delete_is_edit(origin);
 }
 
+/* What a node has purged up to some log index. An *erasure* is a delete, an edit or a job with `erase`. */
+enum purge_scope {
+    PURGE_ALL,      /* all deletes */
+    PURGE_ERASURES, /* the erasures, each with all earlier deletes in the channels that it covers */
+    PURGE_SCOPES
+};
+
+/* Returns the narrowest purge that removes the bytes of a delete, an edit or a job. */
+static inline enum purge_scope purge_scope_of(bool erases)
+{
+    return erases ? PURGE_ERASURES : PURGE_ALL;
+}
+
 static inline struct fields delete_origin_fields(const struct delete_origin *origin)
 {
     static const struct field table[] = {

@@ -18,23 +18,34 @@ enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
  * that limit. The answer differs between nodes, so a leader must ask before it proposes the command. */
 bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 
+/* Returns whether a job with `erase` is running in some slot of this node. */
+bool msg_has_running_erasure(struct msg *msg);
+
 /* Finds how far the floor of requested deletes may rise from `floor` to remove old jobs: up to max_index, and no
  * further than the first job that last changed between young_ms and now_ms. Reads a limited number of jobs. Sets *ret
  * to the changed_index of the last job that is older than young_ms, or to 0. Errors: those of the store */
 MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
                                     uint64_t young_ms, uint64_t now_ms, uint64_t *ret);
 
+/* Finds the first ended job whose last change is in (floor, max_index], and is not recorded as purged everywhere. Sets
+ * *ret to the log index of that change, or to 0. Errors: those of the store */
+MUST_USE enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
+                                        uint64_t *ret);
+
 /* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
+ * scope: purge_scope_of that delete or job.
  * Errors: those of the store */
-MUST_USE enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, struct msg_proof *ret,
-                                struct why *why);
+MUST_USE enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum purge_scope scope,
+                                struct msg_proof *ret, struct why *why);
 
 /* What the slot has not recorded as proven yet: delete records, and ends of jobs. */
 struct msg_unproven {
     struct msg_proven proven;
-    uint64_t unapplied, unpurged; /* the log index of the first such entry above proven.applied and .purged; 0: none */
-    uint64_t unpurged_job;        /* likewise, but only for the ends of jobs */
-    uint64_t job_ms;              /* since when the first job that has changed above proven.applied waits; 0: none */
+    /* The log index of the first such entry above proven.applied and .purged; 0: none. If its record may be gone,
+     * `unpurged` is proven.purged + 1. */
+    uint64_t unapplied, unpurged;
+    uint64_t unerased; /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
+    uint64_t job_ms;   /* since when the first job that has changed above proven.applied waits; 0: none */
 };
 /* Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);

@@ -63,11 +63,17 @@ struct msg_edit_result {
     uint64_t delete_index;       /* with OK: log index of the delete record; for a duplicate, an earlier one */
 };
 
-/* What a slot has recorded about all nodes that have, or may have had, a replica of it. Neither value ever decreases. */
+/* What a slot has recorded about all nodes that have, or may have had, a replica of it. No value ever decreases. */
 struct msg_proven {
     uint64_t applied; /* all have applied the log up to this index */
-    uint64_t purged;  /* all have purged the deletes up to this log index; at most `applied` */
+    uint64_t erased;  /* all have purged the erasures up to this log index; at most `applied` */
+    uint64_t purged;  /* all have purged all deletes up to this log index; at most `erased` */
 };
+
+static inline uint64_t proven_purged(struct msg_proven proven, enum purge_scope scope)
+{
+    return scope == PURGE_ERASURES ? proven.erased : proven.purged;
+}
 
 /* The same for one delete. */
 struct msg_proof {
@@ -359,7 +365,7 @@ struct msg_slot_state {
     uint64_t floor;           /* above this log index, the delete log is complete */
     uint64_t requested_floor; /* above this log index, it has all deletes that clients requested. At most `floor` */
     uint64_t delete_log_count, above_floor_count, channels_count;
-    uint64_t erase;     /* deletes up to this log index are to be purged now */
+    uint64_t erase;     /* the erasures up to this log index are to be purged now */
     uint64_t forgotten; /* log index of the last command that removed the name of a channel; 0: none */
     uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
     struct msg_proven proven;

@@ -98,6 +98,9 @@ enum {
     NODE_COLLECT_MAX_RECORDS = 10000,   /* most delete records that one such search reads */
     NODE_PURGE_WAIT_MS = 10000,         /* a purge waits this long for members to receive log entries */
     NODE_PURGE_RETRY_MS = 500,          /* interval at which a purge checks whether old files are gone */
+    NODE_PURGE_SNAPSHOT_MS = 50,        /* and whether older snapshots are closed, which most are at once */
+    NODE_PURGE_GATHER_MS = 2000,        /* an urgent purge waits this long for erasures that are still running */
+    NODE_PURGE_TURN_MS = 10000,         /* the longest turn of a routine purge while an urgent one waits */
     NODE_PURGE_PAUSE_MS = 60000,        /* pause after a purge has failed */
     NODE_PURGE_DROPPED_MS = 60000,      /* the messages of a removed replica are purged after this time */
     NODE_PURGE_UNDATED_MS = 60000,      /* deletes of unknown age are purged after this time */

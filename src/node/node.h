@@ -197,8 +197,8 @@ struct node_admin_item {
     node_id node;
     raft_index first_before, first_after; /* COMPACT: first log index before and after; 0: no answer */
     raft_index applied;                   /* REPLICAS: as last reported; CHECK: index of the digest */
-    /* REPLICAS: the member has purged all deletes up to this log index; 0: unknown */
-    raft_index purged;
+    /* REPLICAS: for each enum purge_scope, the log index up to which the member has purged it; 0: unknown */
+    raft_index purged[PURGE_SCOPES];
     bool unheard;          /* the member has never replied to this leader: applied is unknown, and 0 */
     bool is_former;        /* REPLICAS, on the leader: the node was no member when the call began */
     bool is_silent;        /* REPLICAS: the member did not answer this call, so purged is unknown */

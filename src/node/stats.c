@@ -276,7 +276,8 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
-    item->purged = purge_get(group);
+    for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
+        item->purged[scope] = purge_get(group, scope);
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;

@@ -118,6 +118,8 @@ void store_purge_add_range(struct store_purge *purge, enum store_family family, 
                            const struct store_key *end);
 /* Like store_purge_add_range, for keys that begin with their family. */
 void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, struct bytes end);
+void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end); /* the same keys */
+void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other);
 void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 
 #endif

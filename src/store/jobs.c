@@ -43,6 +43,7 @@ static void put_entry(struct store_batch *batch, const struct store_key *key, co
     struct buf fields = BUF_INIT;
     buf_put_varint(&fields, row->began_ms);
     buf_put_le64(&fields, job_id_hash(row->job));
+    buf_put_u8(&fields, row->erases);
     record_opaque_encode(&batch->value, STORE_USERS, key_bytes(key), buf_bytes(&fields));
     store_batch_put(batch, STORE_USERS, key);
     buf_done(&fields);
@@ -102,6 +103,7 @@ static enum err decode_entry(struct bytes key, struct bytes value, struct job_en
         return err;
     ret->began_ms = reader_varint(&reader);
     ret->id_hash = reader_le64(&reader);
+    ret->erases = reader_u8(&reader) != 0;
     bool is_valid = reader_is_done(&reader) && key_job_entry_parse(key, &ret->name, &ret->number, &ret->log_index);
     return is_valid ? OK : ERR_CORRUPT;
 }

@@ -54,6 +54,7 @@ struct job_entry {
     struct bytes name;          /* BLOCKING: the user. Valid during the visit */
     uint64_t number;            /* ENDED: the job's changed_index. ID: id_hash */
     uint64_t began_ms, id_hash; /* these two let a list sort jobs without reading their rows */
+    bool erases;
 };
 
 /* Writes the row of a job, and updates the indexes. old: the row that it replaces, or NULL. If this lifts a block, it

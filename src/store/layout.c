@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/delete_origin.h"
 
 /* The byte that distinguishes the kinds of rows in a family: the first byte of the key in `slots`, the third in
  * `delete_log`, `indexes` and `users`. */
@@ -301,17 +302,21 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     return reader_is_done(&reader);
 }
 
-void key_proof(struct store_key *ret, uint32_t slot, uint64_t purged)
+void key_proof(struct store_key *ret, uint32_t slot, uint8_t scope, uint64_t purged)
 {
     ret->len = 0;
     add_be16(ret, slot);
     add_u8(ret, USERS_PROOF);
+    add_u8(ret, scope);
     add_be64(ret, purged);
 }
 
-bool key_proof_parse(struct bytes key, uint64_t *ret_purged)
+bool key_proof_parse(struct bytes key, uint8_t *ret_scope, uint64_t *ret_purged)
 {
-    return key.len > 2 && key.data[2] == USERS_PROOF && parse_last_be64(key, 2 + 1 + 8, ret_purged);
+    if (key.len <= 3 || key.data[2] != USERS_PROOF || key.data[3] >= PURGE_SCOPES)
+        return false;
+    *ret_scope = key.data[3];
+    return parse_last_be64(key, 2 + 1 + 1 + 8, ret_purged);
 }
 
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index)

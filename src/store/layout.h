@@ -78,8 +78,8 @@ void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generat
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* Keys of STORE_USERS. */
-void key_proof(struct store_key *ret, uint32_t slot, uint64_t purged);
-bool key_proof_parse(struct bytes key, uint64_t *ret_purged);
+void key_proof(struct store_key *ret, uint32_t slot, uint8_t scope, uint64_t purged); /* enum purge_scope */
+bool key_proof_parse(struct bytes key, uint8_t *ret_scope, uint64_t *ret_purged);
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);

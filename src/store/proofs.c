@@ -7,25 +7,25 @@
 void store_put_proof(struct store_batch *batch, uint32_t slot, const struct row_proof *row)
 {
     struct store_key key;
-    key_proof(&key, slot, row->purged);
+    key_proof(&key, slot, row->scope, row->purged);
     record_proof_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_USERS, &key);
 }
 
-void store_remove_proof(struct store_batch *batch, uint32_t slot, uint64_t purged)
+void store_remove_proof(struct store_batch *batch, uint32_t slot, const struct row_proof *row)
 {
     struct store_key key;
-    key_proof(&key, slot, purged);
+    key_proof(&key, slot, row->scope, row->purged);
     store_batch_remove(batch, STORE_USERS, &key);
 }
 
-enum err store_visit_proofs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t from,
-                            store_proof_visitor *visit, void *arg)
+enum err store_visit_proofs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                            enum purge_scope scope, uint64_t from, store_proof_visitor *visit, void *arg)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key lower, upper;
-    key_proof(&lower, slot, from);
-    key_proof(&upper, slot, UINT64_MAX);
+    key_proof(&lower, slot, (uint8_t)scope, from);
+    key_proof(&upper, slot, (uint8_t)scope, UINT64_MAX);
     key_step(&upper);
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
                                              key_bytes(&lower), key_bytes(&upper), false);

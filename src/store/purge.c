@@ -46,10 +46,11 @@ enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_s
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged)
+void store_put_purged(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct row_purge_marker purged)
 {
+    assert(key == STORE_SLOT_PURGED || key == STORE_SLOT_ERASED);
     struct buf buf = BUF_INIT;
-    store_put_slot_value(batch, slot, STORE_SLOT_PURGED, encode_marker(purged, &buf));
+    store_put_slot_value(batch, slot, key, encode_marker(purged, &buf));
     buf_done(&buf);
 }
 
@@ -57,7 +58,8 @@ static struct bytes copy_key(uint8_t family, struct bytes key)
 {
     uint8_t *data = alloc(1 + key.len);
     data[0] = family;
-    memcpy(data + 1, key.data, key.len);
+    if (key.len > 0)
+        memcpy(data + 1, key.data, key.len);
     return bytes_of(data, 1 + key.len);
 }
 
@@ -67,10 +69,37 @@ static void append_range(struct store_purge *purge, struct bytes start, struct b
     purge->ranges[purge->ranges_count++] = (struct store_purge_range){.start = start, .end = end};
 }
 
+static struct bytes copy_engine_key(struct bytes key)
+{
+    return bytes_of(alloc_copy(key.data, key.len), key.len);
+}
+
 void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, struct bytes end)
 {
-    append_range(purge, copy_key(start.data[0], bytes_of(start.data + 1, start.len - 1)),
-                 copy_key(end.data[0], bytes_of(end.data + 1, end.len - 1)));
+    append_range(purge, copy_engine_key(start), copy_engine_key(end));
+}
+
+static void free_range(struct store_purge_range *range)
+{
+    free((void *)range->start.data);
+    free((void *)range->end.data);
+}
+
+void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end)
+{
+    free_range(range);
+    *range = (struct store_purge_range){copy_engine_key(start), copy_engine_key(end)};
+}
+
+void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other)
+{
+    const struct store_purge before = *purge;
+    purge->ranges = other->ranges;
+    purge->ranges_count = other->ranges_count;
+    purge->ranges_capacity = other->ranges_capacity;
+    other->ranges = before.ranges;
+    other->ranges_count = before.ranges_count;
+    other->ranges_capacity = before.ranges_capacity;
 }
 
 void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
@@ -90,18 +119,33 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
 
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
 {
+    assert(family < STORE_FAMILIES);
+    if (family < STORE_MESSAGES) {
+        /* These keys do not begin with the slot, and the family is small. Besides, each slot has a copy of the rules and
+         * holds, which name channels of all slots. */
+        append_range(purge, copy_key((uint8_t)family, BYTES_NONE), copy_key((uint8_t)(family + 1), BYTES_NONE));
+        return;
+    }
+
     struct store_key start, end;
-    assert(family >= STORE_MESSAGES && family < STORE_FAMILIES);
     key_slot(&start, slot);
     end = start;
     key_end_of_prefix(&end);
     store_purge_add_range(purge, family, &start, &end);
 }
 
+/* Whether no key and no value of the family ever has a payload, or the name of a channel or a user. A new family is
+ * purged unless it is listed here. */
+static bool is_free_of_names(enum store_family family)
+{
+    return family == STORE_DEFAULT;
+}
+
 void store_purge_add_slot(struct store_purge *purge, uint32_t slot)
 {
-    for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
-        store_purge_add_family(purge, slot, family);
+    for (enum store_family family = 0; family < STORE_FAMILIES; family++)
+        if (!is_free_of_names(family))
+            store_purge_add_family(purge, slot, family);
 }
 
 void store_purge_free_snapshot(struct store_purge *purge)
@@ -114,10 +158,8 @@ void store_purge_free_snapshot(struct store_purge *purge)
 void store_purge_done(struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
-    for (uint32_t i = 0; i < purge->ranges_count; i++) {
-        free((void *)purge->ranges[i].start.data);
-        free((void *)purge->ranges[i].end.data);
-    }
+    for (uint32_t i = 0; i < purge->ranges_count; i++)
+        free_range(&purge->ranges[i]);
     free(purge->ranges);
     *purge = (struct store_purge){0};
 }

@@ -54,7 +54,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
-    if (key_proof_parse(key, &ret->number)) {
+    if (key_proof_parse(key, &(uint8_t){0}, &ret->number)) {
         ret->kind = STORE_USERS_PROOF;
         return record_proof_decode(key, value, &ret->proof);
     }
@@ -153,7 +153,7 @@ static void make_key(const struct store_row *row, struct store_key *ret)
         break;
     case STORE_USERS:
         if (row->kind == STORE_USERS_PROOF)
-            key_proof(ret, row->slot, row->proof.purged);
+            key_proof(ret, row->slot, row->proof.scope, row->proof.purged);
         else if (row->kind == STORE_USERS_JOB)
             key_delete_job(ret, row->slot, row->number);
         else

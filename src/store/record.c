@@ -408,7 +408,7 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
 {
     *ret = (struct row_proof){0};
     enum err err = decode(STORE_USERS, key, value, proof_fields, ret);
-    return err != OK || key_proof_parse(key, &ret->purged) ? err : ERR_CORRUPT;
+    return err != OK || key_proof_parse(key, &ret->scope, &ret->purged) ? err : ERR_CORRUPT;
 }
 
 static bool are_users_valid(struct bytes users)
@@ -438,6 +438,9 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_block(codec, &job->channel_numbers, JOB_LIST_MAX * sizeof(uint64_t));
     codec_bool(codec, &job->lists_left_rows);
     codec_block(codec, &job->left_rows, JOB_LIST_MAX * sizeof(uint64_t));
+    codec_bool(codec, &job->lists_user_channels);
+    codec_block(codec, &job->user_channels, JOB_USER_CHANNELS_MAX * sizeof(uint64_t));
+    codec_check(codec, job->user_channels.len % sizeof(uint64_t) == 0);
     codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
     codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */
     /* The name of each user is a part of a key. A job that blocks has one user. */

@@ -11,10 +11,13 @@
  *      range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that tombstone.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
  *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of step 3.
- *      Files are numbered in the order in which they are created. */
+ *      Files are numbered in the order in which they are created.
+ *
+ * Keys without garbage stay so. A purge can therefore pause after any range, and continue at step 1 with the next. */
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "base/map.h"
 #include "store/internal.h"
 #include "store/rocks.h"
@@ -25,6 +28,14 @@ static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "itera
 /* Two ranges are merged if at most this many bytes lie between them. A compaction rewrites whole tables, so a gap
  * smaller than a table costs nothing extra. */
 enum { GAP_MAX_BYTES = 2 << 20 };
+
+/* A larger range is cut into parts of about this size. A part without garbage is then not rewritten, a compaction
+ * needs little free space, and a purge that takes steps can pause often. Each compaction also rewrites a few tables
+ * beside its range, so smaller parts would cost more. */
+enum { PART_BYTES = 96 << 20 };
+
+/* A purge that takes steps pauses after each range that it has compacted, and after it has searched so many bytes. */
+enum { STEP_SEARCH_BYTES = 2 * PART_BYTES };
 
 /* A call compacts a range at most this often, and then leaves it to the next call. The first compaction can stop above the
  * last level, and the second can move a table there without rewriting it. */
@@ -70,6 +81,70 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
     purge->ranges_count = count;
 }
 
+struct table_start {
+    struct bytes key;
+    uint64_t bytes; /* of the table */
+};
+
+static int compare_starts(const void *a, const void *b)
+{
+    return bytes_compare(((const struct table_start *)a)->key, ((const struct table_start *)b)->key);
+}
+
+static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf)
+{
+    int last_level = rocksdb_options_get_num_levels(rocks->options.column_families[cf]) - 1;
+    return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
+}
+
+/* Appends `range` to `parts`, cut at first keys of tables. `starts` has the tables of the last level that begin after
+ * range->start, in order. Returns how many of them begin inside the range. */
+static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
+                             struct store_purge *parts)
+{
+    struct bytes from = range->start;
+    uint64_t bytes = 0;
+    uint32_t inside = 0;
+    for (; inside < count && bytes_compare(starts[inside].key, range->end) < 0; inside++) {
+        if (bytes >= PART_BYTES) {
+            store_purge_add_engine_keys(parts, from, starts[inside].key);
+            from = starts[inside].key;
+            bytes = 0;
+        }
+        bytes += starts[inside].bytes;
+    }
+    store_purge_add_engine_keys(parts, from, range->end);
+    return inside;
+}
+
+/* Cuts the large ranges, which must be sorted and merged. The last level has most of the bytes, so it decides where. */
+static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
+    struct table_start *starts = alloc_array((size_t)rocksdb_livefiles_count(files) + 1, sizeof(*starts));
+    uint32_t count = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        if (is_in_last_level(rocks, files, i, ROCKS_DEFAULT))
+            starts[count++] = (struct table_start){rocks_table_first_key(files, i), rocksdb_livefiles_size(files, i)};
+    qsort(starts, count, sizeof(*starts), compare_starts);
+
+    /* The ranges of the delete log come last, and stay whole. */
+    struct store_purge parts = {0};
+    for (uint32_t i = 0, at = 0; i < purge->ranges_count; i++) {
+        const struct store_purge_range *range = &purge->ranges[i];
+        if (rocks_column_family_of_range(range) != ROCKS_DEFAULT)
+            at = count;
+        while (at < count && bytes_compare(starts[at].key, range->start) <= 0)
+            at++;
+        at += append_parts(range, starts + at, count - at, &parts);
+    }
+    free(starts);
+    rocksdb_livefiles_destroy(files);
+
+    store_purge_swap_ranges(purge, &parts);
+    store_purge_done(&parts);
+}
+
 /* Returns whether `name` consists of prefix, a number <= newest, and suffix. Stores the number in *ret_number. */
 static bool is_old(const char *name, const char *prefix, const char *suffix, uint64_t newest, uint64_t *ret_number)
 {
@@ -100,10 +175,9 @@ static enum err find_newest(struct rocks *rocks, const char *prefix, const char 
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
-    int last_level = rocksdb_options_get_num_levels(rocks->options.column_families[cf]) - 1;
     struct bytes before = BYTES_NONE, after = BYTES_NONE;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        if (!rocks_table_is_in(files, i, cf) || rocksdb_livefiles_level(files, i) != last_level)
+        if (!is_in_last_level(rocks, files, i, cf))
             continue;
         struct bytes key = rocks_table_first_key(files, i);
         bool is_before = bytes_compare(key, buf_bytes(&span->last)) <= 0;
@@ -117,46 +191,67 @@ static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf
     rocksdb_livefiles_destroy(files);
 }
 
-/* Compacts the garbage of a range. Sets *ret_is_clean to whether the last search has found none. Adds the keys that need
- * a newer snapshot to `next`. */
-static enum err clean_range(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
-                            struct store_purge *next, bool *ret_is_clean, struct why *why)
+/* How the work on a range, or on all of them, has ended. */
+enum cleaning {
+    CLEAN_AT_ONCE,    /* the first search has found no garbage */
+    CLEAN_BY_REWRITE, /* the last search has found none */
+    CLEAN_PAUSED,     /* a step has ended, and ranges are left */
+    CLEAN_NOT_YET,    /* garbage is left */
+    CLEAN_TOO_OLD     /* only pieces of later range tombstones are left, which need a newer snapshot */
+};
+
+/* Compacts the garbage of a range. With CLEAN_TOO_OLD, the range is replaced by the keys of the pieces. */
+static enum err clean_range(struct rocks *rocks, const struct store_purge *purge, struct store_purge_range *range,
+                            enum cleaning *ret, struct why *why)
 {
     enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
     struct rocks_span *garbage = &found.keys, *pieces = &found.later_pieces;
+    *ret = CLEAN_AT_ONCE;
+
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
+        *ret = CLEAN_BY_REWRITE;
         if (i > 0)
             widen_to_last_level(rocks, cf, garbage);
         err = rocks_compact_keys(rocks, cf, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
         if (err == OK)
             err = rocks_find_garbage(rocks, purge, range, &found, why);
     }
-    *ret_is_clean = rocks_span_is_empty(garbage);
-    if (!rocks_span_is_empty(pieces))
-        store_purge_add_engine_keys(next, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
+
+    if (err != OK || !rocks_span_is_empty(garbage)) {
+        *ret = CLEAN_NOT_YET;
+    } else if (!rocks_span_is_empty(pieces)) {
+        *ret = CLEAN_TOO_OLD;
+        store_purge_set_range(range, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
+    }
     rocks_garbage_done(&found);
     return err;
 }
 
-/* Step 3. If only pieces of later range tombstones are left, the purge begins again with their keys. */
-static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, bool *ret_is_clean, struct why *why)
+/* Step 3, for the ranges that are not clean yet. */
+static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
-    struct store_purge next = {0};
-    enum err err = OK;
-    *ret_is_clean = true;
-    merge_ranges(rocks, purge);
-    for (uint32_t i = 0; err == OK && *ret_is_clean && i < purge->ranges_count; i++)
-        err = clean_range(rocks, purge, &purge->ranges[i], &next, ret_is_clean, why);
-    if (err == OK && *ret_is_clean && next.ranges_count > 0) {
-        store_purge_done(purge);
-        *purge = next;
-        *ret_is_clean = false;
-        return OK;
+    if (!purge->is_planned) {
+        merge_ranges(rocks, purge);
+        cut_ranges(rocks, purge);
+        purge->is_planned = true;
     }
-    store_purge_done(&next);
-    return err;
+
+    *ret = CLEAN_AT_ONCE;
+    for (uint64_t searched_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
+        if (purge->takes_steps && (*ret == CLEAN_BY_REWRITE || searched_bytes >= STEP_SEARCH_BYTES)) {
+            *ret = CLEAN_PAUSED;
+            return OK;
+        }
+
+        struct store_purge_range *range = &purge->ranges[purge->clean_count];
+        enum err err = clean_range(rocks, purge, range, ret, why);
+        if (*ret == CLEAN_NOT_YET || *ret == CLEAN_TOO_OLD)
+            return err;
+        searched_bytes += rocks_bytes_between(rocks, rocks_column_family_of_range(range), range->start, range->end);
+    }
+    return OK;
 }
 
 /* Forces a flush even if the memtables are empty, by first writing a batch that has only its markers. RocksDB then also
@@ -193,9 +288,10 @@ static bool has_old_reader(struct rocks *rocks)
     return rocks_property_sum(rocks, "rocksdb.num-live-versions") > ROCKS_COLUMN_FAMILIES;
 }
 
-static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct why *why)
+static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     uint64_t errors = rocks_background_errors(rocks);
+    *ret = CLEAN_NOT_YET;
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks);
     enum err err = find_newest(rocks, "", ".log", &purge->log, why);
@@ -203,8 +299,9 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct w
         err = rocks_flush_if_space(rocks, why);
     if (err != OK)
         return err;
-    bool is_clean;
-    err = clean_ranges(rocks, purge, &is_clean, why);
+
+    err = clean_ranges(rocks, purge, ret, why);
+    bool is_clean = purge->clean_count == purge->ranges_count;
     if (err == OK && is_clean)
         err = renew_manifest(rocks, purge, why);
     purge->is_rewritten = err == OK && is_clean;
@@ -265,11 +362,15 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
         *ret_kept = "snapshot";
         return OK;
     }
-    enum err err = rewrite(rocks, purge, why);
-    if (purge->is_rewritten)
+
+    enum cleaning cleaning;
+    enum err err = rewrite(rocks, purge, &cleaning, why);
+
+    /* With a newer snapshot, the search would find more garbage in a range that is not clean yet. */
+    if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
-    else
-        *ret_kept = "compaction";
+    if (!purge->is_rewritten)
+        *ret_kept = cleaning == CLEAN_PAUSED ? STORE_PURGE_PAUSED : "compaction";
     return err;
 }
 

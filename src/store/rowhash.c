@@ -228,6 +228,8 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_slice(&input, row->channel_numbers);
     add_number(&input, row->lists_left_rows);
     add_slice(&input, row->left_rows);
+    add_number(&input, row->lists_user_channels);
+    add_slice(&input, row->user_channels);
     return end(&input, KEY_DELETE_JOB);
 }
 
@@ -235,6 +237,7 @@ struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
 {
     struct hash_input input;
     begin(&input, slot, (struct channel){0});
+    add_number(&input, row->scope);
     add_number(&input, row->purged);
     add_number(&input, row->log_index);
     add_number(&input, row->time_ms);

@@ -145,7 +145,8 @@ enum job_channels {
     JOB_CHANNELS_LISTED,  /* of the channels that existed when it ended, it selected those in `channel_numbers` */
     JOB_CHANNELS_NONE     /* its channel id belongs to another slot */
 };
-enum { JOB_LIST_MAX = 64 }; /* numbers in each list of a job's row. All replicas must use the same value */
+/* The most numbers in the lists of a job's row. All replicas must use the same values. */
+enum { JOB_LIST_MAX = 64, JOB_USER_CHANNELS_MAX = 1024 };
 
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
  * entries before log_index. */
@@ -179,10 +180,29 @@ struct row_delete_job {
      * removed, and that are older than the job. Each is there as the le64 of user_row_id. */
     bool lists_left_rows;
     struct bytes left_rows;
+    /* Of an ended job with users: whether `user_channels` has all selected channels in which they had rows of the index of
+     * users at its end. Only a job that a purge of erasures needs has this list (job_concerns_erasures). */
+    bool lists_user_channels;
+    struct bytes user_channels; /* values of row_channel.number, each as le64 */
 };
 
-/* By time_ms, every node had purged the deletes of the slot up to the log index `purged`. */
+/* Whether the job selects by user. That is still known when it has lost the names. */
+static inline bool job_has_users(const struct row_delete_job *row)
+{
+    return row->selection.from_uid.len > 0 || (row->selection.withheld & SELECTION_FROM_UID) != 0;
+}
+
+/* Whether a purge of erasures must take the channels of this ended job. Besides erasures, these are the jobs that have
+ * removed rows of the index of users: a later erasure of the same user can no longer find those channels. */
+static inline bool job_concerns_erasures(const struct row_delete_job *row)
+{
+    bool has_removed_rows = row->state == DELETE_JOB_DONE && job_has_users(row) && row->selection.before_ms == 0;
+    return row->erases || has_removed_rows;
+}
+
+/* By time_ms, every node had purged the slot up to the log index `purged`. */
 struct row_proof {
+    uint8_t scope;               /* enum purge_scope; a part of the key */
     uint64_t purged;             /* a part of the key */
     uint64_t log_index, time_ms; /* of the PROOF command */
     struct node_set replicas;    /* of the slot at that time */

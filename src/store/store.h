@@ -163,7 +163,7 @@ enum store_slot_key {
     STORE_SLOT_KNOWN_MEMBERS, /* slot 0: the newest member table that this node received */
     STORE_SLOT_TIME,          /* slot 0: the last trusted cluster time, le64; see node/time/cluster_time.c */
     STORE_SLOT_CLUSTER,       /* slot 0: the cluster that the data directory belongs to */
-    STORE_SLOT_ERASE,         /* deletes up to this log index are to be purged now */
+    STORE_SLOT_ERASE,         /* the erasures up to this log index are to be purged now */
     STORE_SLOT_SEQ_BASE,      /* the first message of a channel gets the seq after this one */
     STORE_SLOT_FORGOTTEN,     /* log index of the last command that removed the name of a channel from rows */
     STORE_SLOT_REMAINS,       /* the latest purge marker of any kind; see store_put_purge_marker */
@@ -184,6 +184,9 @@ enum store_slot_key {
     STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last backup and the last full one ended, le64 each */
     STORE_SLOT_NAMES_REMOVED,      /* purge marker: user rows or blocks were removed, whose keys have names */
     STORE_SLOT_UNUSED,             /* slot 0: a restored node is unused, or was turned away; see members/restored.c */
+    STORE_SLOT_ERASED,             /* see store_put_purged */
+    STORE_SLOT_ERASED_EVERYWHERE,  /* every node has purged the erasures up to this log index */
+    STORE_SLOT_VALUES_REPLACED,    /* purge marker: a value of this list was replaced, and may have had a name */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
@@ -193,9 +196,10 @@ void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_s
  * tables. Every kind also updates STORE_SLOT_REMAINS. */
 void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
                             struct row_purge_marker marker);
-/* Records that this node had purged the slot up to purged.log_index at purged.time_ms. store_get_purge_marker with
- * STORE_SLOT_PURGED reads it. Not replicated. */
-void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_purge_marker purged);
+/* Records that this node had purged the slot up to purged.log_index at purged.time_ms: all deletes if `key` is
+ * STORE_SLOT_PURGED, and the erasures if it is STORE_SLOT_ERASED. store_get_purge_marker reads it. Not replicated. */
+void store_put_purged(struct store_batch *batch, uint32_t slot, enum store_slot_key key,
+                      struct row_purge_marker purged);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */
 /* Changes the node id of this data directory. store_identity shows the new id at once, before the batch is written.
@@ -473,9 +477,11 @@ struct store_purge_range {
 struct store_purge {
     struct store_purge_range *ranges; /* owned */
     uint32_t ranges_count, ranges_capacity;
-    bool is_rewritten; /* the tables in use have no old rows with these keys any more */
-    /* The rows when the purge began, or began again (rocks_purge.c). It is open until is_rewritten, and belongs to
-     * `engine`. */
+    bool takes_steps; /* set by the caller: store_purge returns STORE_PURGE_PAUSED after each second or so of work */
+    bool is_planned;  /* the ranges are sorted, and have the sizes in which the engine purges them */
+    uint32_t clean_count; /* so many of them are done */
+    bool is_rewritten;    /* the tables in use have no old rows with these keys any more */
+    /* The rows when the current step began (rocks_purge.c). It is open until that step ends, and belongs to `engine`. */
     struct engine_snapshot *snapshot;
     struct engine *engine;
     /* change: RocksDB's sequence number just before `snapshot`. log: the number of RocksDB's newest
@@ -485,15 +491,19 @@ struct store_purge {
     uint64_t unused_seen; /* how often store_purge found an old file that nothing needs any more */
 };
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
-/* Adds all rows of the slot in one family, which must be STORE_MESSAGES or a later one. */
+/* Adds the rows that the slot has in one family. For STORE_SLOTS, it adds those of all slots. */
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family);
-void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* adds every family from STORE_MESSAGES on */
+void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* adds every family that can have a name */
 void store_purge_done(struct store_purge *purge);                    /* frees the ranges and zeroes the struct */
+/* A value of *ret_kept: a purge with takes_steps has done a part of its work. It now holds nothing that another purge
+ * would have to wait for. */
+#define STORE_PURGE_PAUSED "paused"
 /* Erases old rows with the keys in `purge` from the database files: all rows that were removed or replaced before
  * the first call with this struct. Without keys, it only replaces the write-ahead log. It rewrites tables, which can
  * take minutes. Call it again until *ret_kept is NULL. Until then, *ret_kept names the reason why old files still
- * exist: "snapshot", "iterator", "compaction", "manifest" or "write_ahead_log". After store_remove_slot_state, a purge that
- * began earlier can leave names of that slot in the files, so the slot needs a new one. Thread: one at a time.
+ * exist: "snapshot", "iterator", "compaction", "manifest", "write_ahead_log" or STORE_PURGE_PAUSED. After
+ * store_remove_slot_state, a purge that began earlier can leave names of that slot in the files, so the slot needs a
+ * new one. Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
  *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
  *         as store_write */

@@ -225,8 +225,10 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
 
 static enum err check_proof(const struct command_proof *proof, struct why *why)
 {
-    if (proof->purged > proof->applied)
+    if (proof->erased > proof->applied)
         return why_set(why, ERR_BAD_PARAMETER, "a proof has purged more than it has applied");
+    if (proof->purged > proof->erased)
+        return why_set(why, ERR_BAD_PARAMETER, "a proof has purged more deletes than erasures");
     return OK;
 }
 
@@ -426,7 +428,7 @@ static void body_fields(struct codec *codec, struct command *command)
         CODEC_ARRAY(codec, command->drop_ttls.rows, command->drop_ttls.count, DROP_TTLS_MAX, ttl_fields);
         break;
     case COMMAND_PROOF:
-        CODEC_NUMBERS(codec, &command->proof.applied, &command->proof.purged);
+        CODEC_NUMBERS(codec, &command->proof.applied, &command->proof.erased, &command->proof.purged);
         node_set_codec(codec, &command->proof.replicas);
         break;
     default:

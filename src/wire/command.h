@@ -249,7 +249,8 @@ struct command_drop_ttls {
  * than the recorded one changes nothing. */
 struct command_proof {
     uint64_t applied;         /* all have applied the log up to this index */
-    uint64_t purged;          /* all have purged the deletes up to this log index; at most `applied` */
+    uint64_t erased;          /* all have purged the erasures up to this log index; at most `applied` */
+    uint64_t purged;          /* all have purged all deletes up to this log index; at most `erased` */
     struct node_set replicas; /* the members of the slot when they answered */
 };
 

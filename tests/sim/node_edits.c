@@ -49,6 +49,8 @@ bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, c
     tally_add(events, "EDIT_REFUSED", result->err != OK);
     if (result->err != OK || result->duplicate)
         return false;
+    if ((command->flags & COMMAND_ERASE) != 0)
+        witness_add_erasure(witness, slot, (struct witness_erasure){index, .channel = channel});
     result->version++;
     result->edited_ms = MAX(command->time_ms, MAX(message->timestamp_ms, result->edited_ms));
     result->delete_index = channel->row_index = index;

@@ -253,6 +253,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
     struct raft_status status;
     if (!node_group_status(machine->node, (slot_id)slot, &status))
         return STEP_UNKNOWN;
+    if (strcmp(what, "erased") == 0)
+        return expect_flag(world, words, has_purged_erasures(machine, (slot_id)slot));
     if (strcmp(what, "purged") == 0)
         return expect_flag(world, words, has_purged_all(machine, (slot_id)slot));
     if (strcmp(what, "amnesia") == 0)
@@ -270,6 +272,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
                    {"apply-stalls", metrics.apply_stalls_total},
                    {"consumer-lags", metrics.consumer_lag_s > 0},
                    {"read-jobs", count_read_jobs(machine)},
+                   {"leftovers", count_leftovers(machine, (slot_id)slot)},
+                   {"purges", metrics.purges_total},
                    {"held-jobs", count_held_jobs(machine, (slot_id)slot)},
                    {"commit", status.commit},
                    {"applied", status.applied},

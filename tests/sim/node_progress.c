@@ -85,12 +85,12 @@ static bool has_late_disk(struct machine *machine, struct why *why)
 static bool awaits_lost_node(struct world *world, slot_id slot)
 {
     node_id leader = world_leader(world, slot);
-    struct msg_unproven unproven = {0};
+    uint64_t job = 0;
     bool is_any_lost = false;
     for (node_id id = 1; id <= world->nodes; id++)
         is_any_lost |= world_has_lost_disk(world, id);
-    if (is_any_lost && leader != 0 && msg_find_unproven(world->machines[leader].msg, slot, &unproven) == OK &&
-        unproven.unpurged_job != 0)
+    if (is_any_lost && leader != 0 &&
+        msg_find_unpurged_job(world->machines[leader].msg, slot, 0, UINT64_MAX, &job) == OK && job != 0)
         return true;
     return world_lacks_member(world, slot);
 }

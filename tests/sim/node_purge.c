@@ -25,12 +25,51 @@ static uint64_t read_index(struct machine *machine, slot_id slot, enum store_slo
     return index;
 }
 
+/* The erasures up to the returned log index are purged, as the node has stored it. */
+static uint64_t read_erased(struct machine *machine, slot_id slot)
+{
+    return MAX(read_index(machine, slot, STORE_SLOT_ERASED), read_index(machine, slot, STORE_SLOT_PURGED));
+}
+
 /* ---- I29: what is left on the disk ------------------------------------------------------------ */
 struct search {
     struct machine *machine;
     slot_id slot;
-    uint64_t purged;
+    uint64_t purged, erased;
+    uint32_t others; /* the leftovers of deletes up to `erased` that no erasure covers */
 };
+
+void witness_add_erasure(struct witness *witness, slot_id slot, struct witness_erasure erasure)
+{
+    struct witness_slot *at = &witness->slots[slot];
+    if (at->erasures_count == at->erasures_capacity)
+        at->erasures =
+            arena_grow(&witness->arena, at->erasures, at->erasures_count, &at->erasures_capacity, sizeof(erasure));
+    at->erasures[at->erasures_count++] = erasure;
+}
+
+/* Returns the log index up to which the node has claimed that no deleted or replaced text of this message is left. An
+ * erasure speaks for all that it would delete if it were still there. */
+static uint64_t claimed_index(const struct search *search, const struct witness_channel *channel,
+                              const struct witness_message *message)
+{
+    const struct witness_slot *slot = &search->machine->world->sim->witness->slots[search->slot];
+    uint64_t ret = search->purged;
+    for (uint32_t i = 0; i < slot->erasures_count && slot->erasures[i].log_index <= search->erased; i++) {
+        const struct witness_erasure *erasure = &slot->erasures[i];
+        bool covers = erasure->channel != NULL ? erasure->channel == channel
+                                               : witness_job_covers(&slot->jobs[erasure->job], channel->name, message);
+        if (covers)
+            ret = MAX(ret, erasure->log_index);
+    }
+    return ret;
+}
+
+/* Whether this version of a message was deleted or replaced up to the log index `to`. */
+static bool is_removed(const struct witness_message *message, uint64_t version, uint64_t to)
+{
+    return witness_text(message, to).version > version || (message->delete_index != 0 && message->delete_index <= to);
+}
 
 /* The log index of the last entry up to `to` that has deleted the message or a text of it; 0: none. */
 static uint64_t last_removal(const struct witness_message *message, uint64_t to)
@@ -43,7 +82,7 @@ static uint64_t last_removal(const struct witness_message *message, uint64_t to)
 
 static void on_leftover(struct bytes key, uint64_t version, void *arg)
 {
-    const struct search *search = arg;
+    struct search *search = arg;
     const struct witness_slot *slot = &search->machine->world->sim->witness->slots[search->slot];
     struct store_key made;
     if (((uint32_t)key.data[0] << 8 | key.data[1]) != search->slot)
@@ -52,15 +91,18 @@ static void on_leftover(struct bytes key, uint64_t version, void *arg)
         const struct witness_channel *channel = &slot->channels[c];
         for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
             const struct witness_message *message = &channel->messages[seq - 1];
-            struct witness_text text = witness_text(message, search->purged);
-            uint64_t deleted = text.version > version ? text.index : message->delete_index;
             key_channel_seq(&made, search->slot, channel->name, seq);
-            if (deleted != 0 && deleted <= search->purged && bytes_is_equal(key, key_bytes(&made)))
+            if (!bytes_is_equal(key, key_bytes(&made)))
+                continue;
+
+            uint64_t claimed = claimed_index(search, channel, message);
+            if (is_removed(message, version, claimed))
                 world_fail(search->machine->world,
-                           "I29: node %llu has purged slot %u up to %llu, but its tables still have "
-                           "message %llu of channel %.*s, deleted or edited at %llu",
-                           LLU(search->machine->id), search->slot, LLU(search->purged), LLU(seq),
-                           (int)channel->name.id.len, (const char *)channel->name.id.data, LLU(deleted));
+                           "I29: node %llu has purged slot %u up to %llu and its erasures up to %llu, but its tables "
+                           "still have message %llu of channel %.*s, deleted or edited by %llu",
+                           LLU(search->machine->id), search->slot, LLU(search->purged), LLU(search->erased), LLU(seq),
+                           (int)channel->name.id.len, (const char *)channel->name.id.data, LLU(claimed));
+            search->others += is_removed(message, version, search->erased);
         }
     }
 }
@@ -75,7 +117,7 @@ static uint64_t index_of(const uint8_t *head)
 static bool is_purged_entry(const struct search *search, const uint8_t *head)
 {
     return head[8] == RECORD_ENTRY && (head[10] | head[11] << 8) == (int)search->slot && index_of(head) != 0 &&
-           index_of(head) <= search->purged;
+           index_of(head) <= search->erased;
 }
 
 /* Whether this is a record that may stay, with one damaged bit in its kind, slot or index. */
@@ -113,7 +155,7 @@ static void search_log(const struct search *search, const struct memlog *log)
             world_fail(search->machine->world,
                        "I29: node %llu has purged slot %u up to %llu, but a file of its Raft log still "
                        "has entry %llu",
-                       LLU(search->machine->id), search->slot, LLU(search->purged), LLU(index_of(head)));
+                       LLU(search->machine->id), search->slot, LLU(search->erased), LLU(index_of(head)));
     }
 }
 
@@ -132,20 +174,21 @@ void check_purge_restarted(struct machine *machine, slot_id slot)
 }
 
 /* Follows one of the purges that the slot has recorded, until the floor of the delete log passes it. */
-static void check_purge_time(struct machine *machine, slot_id slot, struct purge_report *last)
+static void check_purge_time(struct machine *machine, slot_id slot, enum purge_scope scope, struct purge_report *last)
 {
     struct msg_slot_state state;
     struct msg_proof proof;
     if (msg_get_slot_state(machine->msg, slot, &state, NULL) != OK || machine->history->slots[slot].installing)
         return;
     last->floor = MAX(last->floor, state.requested_floor);
-    bool is_new = last->earlier.log_index <= last->floor;
-    raft_index index = is_new ? state.proven.purged : last->earlier.log_index;
-    if (index == 0 || msg_get_proof(machine->msg, slot, index, &proof, NULL) != OK || !proof.is_purged)
+    struct row_purge_marker *earlier = &last->earlier[scope];
+    bool is_new = earlier->log_index <= last->floor;
+    raft_index index = is_new ? proven_purged(state.proven, scope) : earlier->log_index;
+    if (index == 0 || msg_get_proof(machine->msg, slot, index, scope, &proof, NULL) != OK || !proof.is_purged)
         return;
     if (is_new)
-        last->earlier = (struct row_purge_marker){index, proof.purged_ms};
-    else if (proof.purged_ms != last->earlier.time_ms)
+        *earlier = (struct row_purge_marker){index, proof.purged_ms};
+    else if (proof.purged_ms != earlier->time_ms)
         world_fail(machine->world, "I28: node %llu has changed the time at which slot %u was purged up to %llu",
                    LLU(machine->id), slot, LLU(index));
 }
@@ -156,17 +199,20 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
     const struct history *history = machine->history;
     if (purge_slot_of(group)->purged.state == PURGED_UNREAD) /* to ask would load it */
         return;
-    raft_index purged = purge_get(group);
     if (history->was_damaged || history->is_rolled_back || history->was_wiped || history->slots[slot].amnesia ||
         has_left(group)) { /* it has not kept its files */
         *last = (struct purge_report){0};
         return;
     }
-    if (purged < last->purged)
-        world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu", LLU(machine->id),
-                   slot, LLU(last->purged), LLU(purged));
-    last->purged = purged;
-    check_purge_time(machine, slot, last);
+
+    for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++) {
+        raft_index purged = purge_get(group, scope);
+        if (purged < last->purged[scope])
+            world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu",
+                       LLU(machine->id), slot, LLU(last->purged[scope]), LLU(purged));
+        last->purged[scope] = purged;
+        check_purge_time(machine, slot, scope, last);
+    }
 }
 
 /* ---- I89: what a slot records as proven is true ----------------------------------------------- */
@@ -176,6 +222,7 @@ void note_reached(struct machine *machine)
         struct group *group = &machine->node->groups[slot];
         struct msg_proven *reached = &machine->history->reached[slot];
         reached->applied = MAX(reached->applied, group->applied);
+        reached->erased = MAX(reached->erased, purge_slot_of(group)->purged.erased);
         reached->purged = MAX(reached->purged, purge_slot_of(group)->purged.index);
     }
 }
@@ -186,11 +233,12 @@ void check_proof(struct world *world, slot_id slot, const struct command_proof *
     for (uint32_t i = 0; i < proof->replicas.count; i++) {
         node_id id = proof->replicas.ids[i];
         struct msg_proven reached = world->machines[id].history->reached[slot];
-        if (reached.applied < proof->applied || reached.purged < proof->purged)
-            world_fail(
-                world,
-                "I89: slot %u records %llu as applied and %llu as purged, but node %llu has reached %llu and %llu",
-                slot, LLU(proof->applied), LLU(proof->purged), LLU(id), LLU(reached.applied), LLU(reached.purged));
+        if (reached.applied < proof->applied || reached.erased < proof->erased || reached.purged < proof->purged)
+            world_fail(world,
+                       "I89: slot %u records %llu as applied, %llu as erased and %llu as purged, but node %llu has "
+                       "reached %llu, %llu and %llu",
+                       slot, LLU(proof->applied), LLU(proof->erased), LLU(proof->purged), LLU(id), LLU(reached.applied),
+                       LLU(reached.erased), LLU(reached.purged));
     }
     tally_add(&world->sim->events, "PROVEN", 1);
 }
@@ -201,15 +249,19 @@ bool has_late_proof(struct world *world, slot_id slot)
     struct msg_unproven unproven;
     if (leader == 0 || msg_find_unproven(world->machines[leader].msg, slot, &unproven) != OK)
         return false;
-    bool is_purged = unproven.unpurged != 0;
+
+    raft_index erasure = read_index(&world->machines[leader], slot, STORE_SLOT_ERASE);
+    bool is_erased = erasure > unproven.proven.erased, is_purged = unproven.unpurged != 0;
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         if (!machine_is_live(machine) || world_has_lost_disk(world, id))
             return false;
         struct group *group = &machine->node->groups[slot];
-        is_purged &= group->holds ? purge_get(group) >= unproven.unpurged : purge_find_leftover(group) == NULL;
+        bool has_nothing = !group->holds && purge_find_leftover(group) == NULL;
+        is_erased &= group->holds ? purge_get(group, PURGE_ERASURES) >= erasure : has_nothing;
+        is_purged &= group->holds ? purge_get(group, PURGE_ALL) >= unproven.unpurged : has_nothing;
     }
-    return unproven.unapplied != 0 || is_purged;
+    return unproven.unapplied != 0 || is_erased || is_purged;
 }
 
 /* The disk does not know at which log index a name was removed. So this checks only a slot that is purged up to its end. */
@@ -219,25 +271,29 @@ static void check_names(const struct search *search)
     const struct group *group = &machine->node->groups[search->slot];
     struct row_applied applied;
     store_last_applied(machine->store, search->slot, &applied);
-    if (replica_is_complete(group) && search->purged == applied.index &&
+    if (replica_is_complete(group) && search->erased == applied.index &&
         memdisk_count_old_names(machine->disk, search->slot) > 0)
         world_fail(machine->world,
                    "I29: node %llu has purged slot %u up to %llu, but its tables still have a removed name",
-                   LLU(machine->id), search->slot, LLU(search->purged));
+                   LLU(machine->id), search->slot, LLU(search->erased));
 }
 
 void check_purged(struct machine *machine, slot_id slot)
 {
     struct slot_history *at = &machine->history->slots[slot];
-    struct search search = {machine, slot, read_index(machine, slot, STORE_SLOT_PURGED)};
-    if (search.purged > at->purged && machine->dir == NULL) {
+    struct search search = {machine, slot, read_index(machine, slot, STORE_SLOT_PURGED),
+                            .erased = read_erased(machine, slot)};
+    if ((search.purged > at->purged || search.erased > at->erased) && machine->dir == NULL) {
         memdisk_visit_leftovers(machine->disk, on_leftover, &search);
-        check_names(&search);
+        if (search.erased > at->erased)
+            check_names(&search);
         for (uint32_t i = 0; i < machine->disk->logs_count; i++)
             search_log(&search, machine->disk->logs[i]);
         tally_add(&machine->world->sim->events, "PURGED", 1);
+        tally_add(&machine->world->sim->events, "ERASED_BESIDE_OTHERS", search.others > 0);
     }
     at->purged = search.purged;
+    at->erased = search.erased;
     check_report(machine, slot, &at->reported);
 }
 
@@ -246,7 +302,7 @@ static void on_any(struct bytes key, uint64_t version, void *arg)
 {
     struct search *search = arg;
     (void)version;
-    search->purged += ((uint32_t)key.data[0] << 8 | key.data[1]) == search->slot;
+    search->others += ((uint32_t)key.data[0] << 8 | key.data[1]) == search->slot;
 }
 
 /* The log index of the last delete or edit that has removed a text, among the entries up to `to` that the node has applied. */
@@ -281,6 +337,18 @@ static bool has_entries_of_removed(struct machine *machine, slot_id slot)
            status.last.index > status.base.index;
 }
 
+uint64_t count_leftovers(struct machine *machine, slot_id slot)
+{
+    struct search left = {.machine = machine, .slot = slot};
+    memdisk_visit_leftovers(machine->disk, on_any, &left);
+    return left.others;
+}
+
+bool has_purged_erasures(struct machine *machine, slot_id slot)
+{
+    return read_erased(machine, slot) >= read_index(machine, slot, STORE_SLOT_ERASE);
+}
+
 bool has_purged_all(struct machine *machine, slot_id slot)
 {
     return !has_entries_of_removed(machine, slot) &&
@@ -294,7 +362,6 @@ bool has_purged_all(struct machine *machine, slot_id slot)
 bool has_late_purge(struct machine *machine, slot_id slot)
 {
     struct world *world = machine->world;
-    struct search left = {machine, slot, 0};
     struct node_slot view;
     if (!node_get_slot(machine->node, slot, &view) || view.quarantined ||
         (view.installing && (world_is_stuck(world, slot) || !world_is_member(world, machine->id))))
@@ -302,11 +369,9 @@ bool has_late_purge(struct machine *machine, slot_id slot)
     if (view.holds) {
         bool is_all_due = world->options.node.erase_deadline_ms <= DEADLINE_MOST_MS;
         uint64_t purged = read_index(machine, slot, STORE_SLOT_PURGED);
-        return purged < read_index(machine, slot, STORE_SLOT_ERASE) ||
-               (is_all_due && purged < last_marker(machine, slot)) ||
+        return !has_purged_erasures(machine, slot) || (is_all_due && purged < last_marker(machine, slot)) ||
                purged < last_delete(machine, slot, is_all_due ? UINT64_MAX : world->sim->old_to[slot]);
     }
-    if (view.state == REPLICA_REMOVED)
-        memdisk_visit_leftovers(machine->disk, on_any, &left);
-    return left.purged != 0 || (world_is_member(world, machine->id) && has_entries_of_removed(machine, slot));
+    bool has_messages = view.state == REPLICA_REMOVED && count_leftovers(machine, slot) > 0;
+    return has_messages || (world_is_member(world, machine->id) && has_entries_of_removed(machine, slot));
 }

@@ -31,11 +31,11 @@ struct slot_history {
     raft_index led_last; /* and the end of its log then */
     raft_term term;      /* from the core */
     raft_index commit;
-    uint64_t purged; /* deletes up to this log index are purged */
+    uint64_t purged, erased; /* all deletes, and the erasures, are purged up to these log indexes */
     struct purge_report {
-        raft_index purged, floor;        /* floor: the highest one of the delete log so far */
-        struct row_purge_marker earlier; /* one of the purges so far */
-    } reported;                          /* what the node would answer to a client */
+        raft_index purged[PURGE_SCOPES], floor;        /* floor: the highest one of the delete log so far */
+        struct row_purge_marker earlier[PURGE_SCOPES]; /* one of the purges so far */
+    } reported;                                        /* what the node would answer to a client */
     bool amnesia, installing, quarantined;
 };
 
@@ -154,6 +154,9 @@ void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
 void check_purge_restarted(struct machine *machine, slot_id slot);
 /* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */
 bool has_purged_all(struct machine *machine, slot_id slot);
+bool has_purged_erasures(struct machine *machine, slot_id slot); /* the same for every erasure */
+/* Returns how many deleted or replaced messages of the slot the node's tables have. */
+uint64_t count_leftovers(struct machine *machine, slot_id slot);
 bool has_late_purge(struct machine *machine, slot_id slot); /* I30 */
 /* ---- node_space.c ----------------------------------------------------------------------------- */
 enum step verb_disk_space(struct world *world, const struct words *words);

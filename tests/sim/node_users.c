@@ -114,7 +114,8 @@ static void begin(struct witness *witness, slot_id slot, uint64_t index, const s
                                                       .user = arena_copy(&witness->arena, command->selection.from_uid),
                                                       .selection = command->selection,
                                                       .fence = index,
-                                                      .blocks = command->blocks};
+                                                      .blocks = command->blocks,
+                                                      .erases = command->erases};
     fields_keep(&witness->arena, selection_fields(&at->jobs[at->jobs_count - 1].selection));
 }
 
@@ -151,6 +152,14 @@ static void check_gone(struct witness *witness, slot_id slot, const struct witne
     }
 }
 
+static void end(struct witness *witness, slot_id slot, uint64_t index, struct witness_job *job)
+{
+    job->has_ended = true;
+    if (job->erases)
+        witness_add_erasure(witness, slot,
+                            (struct witness_erasure){index, .job = (size_t)(job - witness->slots[slot].jobs)});
+}
+
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command_delete_job *command)
 {
     struct witness_slot *at = &witness->slots[slot];
@@ -162,14 +171,14 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, co
     case DELETE_JOB_END:
         if (job != NULL && !job->has_ended) {
             check_gone(witness, slot, job);
-            job->has_ended = true;
+            end(witness, slot, index, job);
             tally_add(&witness->world->sim->events, "USER_DELETED", 1);
         }
         break;
     case DELETE_JOB_END_HELD:
         if (job != NULL && !job->has_ended) {
             witness_check_held_job(witness, slot, job, command->held_messages);
-            job->has_ended = true;
+            end(witness, slot, index, job);
         }
         break;
     case DELETE_JOB_SPREAD:

@@ -449,6 +449,8 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
             if (channel->messages[seq - 1].covered_index == 0)
                 channel->messages[seq - 1].covered_index = index;
     channel->row_index = index;
+    if ((command->flags & COMMAND_ERASE) != 0 || delete_->origin.erases)
+        witness_add_erasure(witness, slot, (struct witness_erasure){index, .channel = channel});
     add_record(at, index, result->deleted_count, delete_is_requested(&delete_->origin));
     result->first_seq = first_visible(channel, index);
 }
@@ -495,7 +497,7 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
     else if (command->kind == COMMAND_FORGET && witness_apply_forget(witness, slot, index, &command->forget))
         add_record(&witness->slots[slot], index, 0, delete_is_requested(&command->forget.origin));
     else if (command->kind == COMMAND_EDIT && witness_apply_edit(witness, slot, index, command))
-        add_record(&witness->slots[slot], index, 0, false);
+        add_record(&witness->slots[slot], index, 0, (command->flags & COMMAND_ERASE) != 0);
     else if (command->kind == COMMAND_RAISE_FLOOR)
         apply_floor(&witness->slots[slot], index, &command->raise_floor);
     else if (command->kind == COMMAND_SET_RETENTION)

@@ -58,7 +58,14 @@ struct witness_job {
     struct bytes id, user; /* whom it blocks */
     struct selection selection;
     uint64_t fence; /* it covers the messages of earlier entries */
-    bool has_ended, blocks;
+    bool has_ended, blocks, erases;
+};
+
+/* A delete or an edit with `erase`, or the end of such a job. */
+struct witness_erasure {
+    uint64_t log_index;
+    const struct witness_channel *channel; /* NULL: it is a job */
+    size_t job;                            /* its place in `jobs` */
 };
 
 struct witness_consumed {
@@ -100,6 +107,8 @@ struct witness_slot {
     uint64_t requested_floor; /* the records of requested deletes are removed up to this log index */
     struct witness_job *jobs; /* owned */
     size_t jobs_count, jobs_capacity;
+    struct witness_erasure *erasures; /* in the arena */
+    uint32_t erasures_count, erasures_capacity;
     struct witness_consumed *consumed; /* in the arena */
     uint32_t consumed_count, consumed_capacity;
     struct retention_rules rules; /* in the arena */
@@ -137,6 +146,7 @@ struct witness_job *witness_job(struct witness *witness, slot_id slot, struct by
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
                        const struct command_delete_job *command); /* I49 */
 bool witness_is_blocked(const struct witness *witness, slot_id slot, struct bytes user);
+void witness_add_erasure(struct witness *witness, slot_id slot, struct witness_erasure erasure); /* node_purge.c */
 /* node_forget.c: the last seq that a node shows at this index. channel may be NULL. */
 uint64_t witness_last_seq(const struct witness_channel *channel, uint64_t index);
 bool witness_is_forgotten(const struct witness_message *message, uint64_t index);

@@ -343,6 +343,40 @@ static void draw_import(struct rng *rng, struct buf *line, void *state)
     buf_printf(line, "retry %u\n", any_node(rng, d));
 }
 
+/* What can happen to a message before its sender is erased. */
+static void draw_earlier_removal(struct rng *rng, struct buf *line, const struct drawn *d, const char *user)
+{
+    unsigned node = any_node(rng, d);
+    char channel = any_channel(rng);
+    buf_printf(line, "send %u %c \"m\" count=2 from=%s\nrun 200\n", node, channel, user);
+    switch (rng_below(rng, 8)) {
+    case 0:
+        buf_printf(line, "erase-user %u %s\nrun 1500\n", node, user);
+        break;
+    case 1:
+        buf_printf(line, "delete %u %c all clamp=1\nrun 200\nforget %u %c\n", node, channel, node, channel);
+        break;
+    case 2 ... 4:
+        buf_printf(line, "edit %u %c back:1\n", node, channel);
+        break;
+    default:
+        buf_printf(line, "delete %u %c tail:2 clamp=1\n", node, channel);
+    }
+}
+
+/* An erasure of a user, while deletes of that user and of others wait for their purge. */
+static void draw_erasure(struct rng *rng, struct buf *line, void *state)
+{
+    static const unsigned pauses[] = {0, 300, 1200, 4000, 12000};
+    const char *user = any_user(rng);
+    for (unsigned i = (unsigned)rng_between(rng, 1, 5); i > 0; i--)
+        draw_earlier_removal(rng, line, state, one_in(rng, 2) ? user : "eve");
+
+    buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
+    buf_printf(line, "erase-user %u %s erase=1\n", any_node(rng, state), user);
+    buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
+}
+
 static void draw_delete(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *d = state;
@@ -995,6 +1029,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {7, draw_delete},
         {9, draw_edit},
         {2, draw_user},
+        {one_in(rng, 2) ? 1 : 0, draw_erasure},
         {2, draw_forget_channel},
         {3, draw_consume},
         {9, draw_read},
@@ -1049,7 +1084,7 @@ static const struct generator generator = {
             "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "
             "stall "
             "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
-            "QUARANTINE PURGED USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL RESTORE_DROPS "
+            "QUARANTINE PURGED ERASED_BESIDE_OTHERS USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL RESTORE_DROPS "
             "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK serve-full FULL_ENDS_NODE "
             "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "

@@ -112,6 +112,7 @@ struct open_part {
     bool has_ended;
     bool is_applied_everywhere; /* so only the purge is missing */
     uint64_t index;             /* log index of the job's end; before that, of its latest delete or of its beginning */
+    enum purge_scope scope;
 };
 
 struct one_job {
@@ -136,8 +137,9 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
     bool is_done = delete_job_is_finished(part->state);
     bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
     if (part->state != DELETE_JOB_CANCELLED && !is_reached && job->open_count < SHOWN_SLOTS_MAX)
-        job->open[job->open_count++] = (struct open_part){reading->scan.at, is_done, part->is_applied_everywhere,
-                                                          is_done ? part->ended_index : last_index};
+        job->open[job->open_count++] =
+            (struct open_part){reading->scan.at, is_done, part->is_applied_everywhere,
+                               is_done ? part->ended_index : last_index, purge_scope_of(part->erases)};
 }
 
 static struct one_job *prepare(struct request *req)
@@ -213,7 +215,7 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
         for (uint32_t k = 0; call->err == OK && k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
             uint32_t count = listed.count;
-            if (replica->purged < job->open[i].index)
+            if (replica->purged[job->open[i].scope] < job->open[i].index)
                 node_set_add(&listed, (uint32_t)replica->node);
             if (listed.count > count)
                 buf_printf(out, "%snode %u (%s)", count == 0 ? "" : ", ", (unsigned)replica->node,
@@ -327,7 +329,8 @@ static bool have_all_reached(const struct request *req, const struct one_job *jo
             return false;
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
-            if ((job->open[i].is_applied_everywhere ? replica->purged : replica->applied) < job->open[i].index)
+            raft_index purged = replica->purged[job->open[i].scope];
+            if ((job->open[i].is_applied_everywhere ? purged : replica->applied) < job->open[i].index)
                 return false;
         }
     }

@@ -36,12 +36,17 @@ enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
+static bool has_purged(const struct node_admin_item *item, const struct status_state *state)
+{
+    return item->purged[purge_scope_of(state->record.origin.erases)] >= state->log_index;
+}
+
 /* A replica that has not answered is UNKNOWN, unless it is known to lack the delete: only the replica itself knows
  * whether it has purged. */
 static enum delete_state state_of(const struct node_admin_item *item, const struct status_state *state)
 {
     bool has_applied = item->applied >= state->log_index || state->proof.is_applied;
-    if (item->purged >= state->log_index)
+    if (has_purged(item, state))
         return PURGED;
     if (item->unheard || (has_applied && item->is_silent))
         return UNKNOWN;
@@ -109,7 +114,7 @@ static void refuse_certificate(struct request *req, const struct status_state *s
     struct why why;
     for (uint32_t i = 0; i < state->answers->items_count; i++) {
         const struct node_admin_item *item = &state->answers->items[i];
-        if (item->purged < state->log_index)
+        if (!has_purged(item, state))
             buf_printf(&nodes, "%snode %u (%s)", nodes.len == 0 ? "waits for " : ", ", (unsigned)item->node,
                        item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet");
     }
@@ -150,7 +155,7 @@ static bool are_answers_news(const struct status_state *state)
     bool are_applied = true, are_purged = true;
     for (uint32_t i = 0; i < state->answers->items_count; i++) {
         are_applied &= state->answers->items[i].applied >= state->log_index;
-        are_purged &= state->answers->items[i].purged >= state->log_index;
+        are_purged &= has_purged(&state->answers->items[i], state);
     }
     return are_purged || (are_applied && !state->proof.is_applied);
 }

@@ -616,21 +616,22 @@ function rangesText(record) {
 }
 
 // Returns the time of the oldest delete that a replica has not purged, in the form that facts() takes. A slot purges
-// its deletes in the order of its log, so a binary search finds the first one. state.purged remembers how far each slot
-// is known to be purged.
+// its erasures in the order of its log, and also its other deletes. So a binary search finds the first one in each of
+// these queues. state.purged remembers how far each queue is known to be purged.
 async function oldestUnpurged() {
   const found = await newestDeletes(), open = new Map();
   for (const record of found.deletes.sort((a, b) => a.log_index - b.log_index)) {
-    if (record.log_index > (state.purged.get(record.slot) || 0))
-      open.set(record.slot, [...(open.get(record.slot) || []), record]);
+    const queue = record.slot + (record.erase ? " erasures" : " others");
+    if (record.log_index > (state.purged.get(queue) || 0))
+      open.set(queue, [...(open.get(queue) || []), record]);
   }
   let oldest = Infinity;
-  for (const [slot, records] of open) {
+  for (const [queue, records] of open) {
     let low = 0, high = records.length;
     while (low < high && records[low].deleted_at < oldest) {
       const middle = (low + high) >> 1;
       if ((await ask("/v1/deletes/" + records[middle].delete_id)).purged_everywhere) {
-        state.purged.set(slot, records[middle].log_index);
+        state.purged.set(queue, records[middle].log_index);
         low = middle + 1;
       } else {
         high = middle;

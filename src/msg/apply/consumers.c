@@ -140,5 +140,10 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
     buf_done(&buf);
+
+    /* The filter of a former consumer can name a channel that is forgotten by now, or will be. */
+    if (entry->command->consumer.action == CONSUMER_REMOVE)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
     return OK;
 }

@@ -25,6 +25,7 @@ struct edit_target {
     struct head *head;
     struct row_message row; /* points into msg->value; zero: the message does not exist */
     struct msg_edit_result result;
+    bool repeats_erasure; /* the edit is a duplicate, and the first one had `erase` */
 };
 
 static enum err read_fault(const struct head *head, enum err err, uint64_t seq, struct why *why)
@@ -32,6 +33,22 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
     return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                    "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
+}
+
+/* Sets *ret to whether the record at log_index is that of an erasure. If it is gone or damaged, the answer is no, which
+ * only makes this node purge more. */
+static enum err read_erases(const struct msg *msg, uint32_t slot, uint64_t log_index, bool *ret, struct why *why)
+{
+    struct store_value value;
+    struct row_delete_record record;
+    store_value_init(&value);
+    enum err err = store_get_delete_record(msg->store, msg->snapshot, slot, log_index, &value, &record);
+    *ret = err == OK && record.origin.erases;
+    store_value_done(&value);
+
+    if (err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT)
+        return OK;
+    return why_set(why, err, "cannot read the delete log of slot %u", slot);
 }
 
 /* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
@@ -59,7 +76,9 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
                             body->payload_encoding == edit->payload_encoding &&
                             bytes_is_equal(body->payload, edit->payload);
     ret->result.delete_index = ret->result.duplicate ? ret->row.edit.log_index : 0;
-    return OK;
+    if (!ret->result.duplicate)
+        return OK;
+    return read_erases(msg, slot->id, ret->row.edit.log_index, &ret->repeats_erasure, why);
 }
 
 static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
@@ -119,11 +138,23 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
                                        .ranges_count = 1,
                                        .origin = edit->origin};
     record.origin.previous_index = 0;
+    record.origin.erases = (entry->command->flags & COMMAND_ERASE) != 0;
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
     if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){
             .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
+}
+
+/* Requests the purge of an edit with `erase`. If only its repetition has that flag, no record says that the edit is an
+ * erasure. Its certificate then needs a purge of all deletes, and the marker asks for one. */
+static void request_purge(struct msg *msg, struct slot *slot, const struct entry *entry,
+                          const struct edit_target *target)
+{
+    slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+    if (target->result.duplicate && !target->repeats_erasure)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REPLACED,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
 }
 
 enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -146,8 +177,8 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     if (result->err != OK)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
-    if ((entry->command->flags & COMMAND_ERASE) != 0 && result->delete_index > slot->state.erase)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, result->delete_index);
+    if ((entry->command->flags & COMMAND_ERASE) != 0 && result->err == OK)
+        request_purge(msg, slot, entry, &target);
     if (entry->result != NULL)
         entry->result->edited = *result;
     return OK;

@@ -186,6 +186,10 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         command->is_copy ? revision > slot->rules.revision : slot->id == 0 && revision == slot->rules.revision + 1;
     if (fits)
         rules_put(msg, slot, &command->rules);
+
+    /* A former rule or hold can name a channel that is forgotten by now, or will be. */
+    store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
+                           (struct row_purge_marker){entry->index, entry->command->time_ms});
     if (entry->result != NULL)
         entry->result->has_set_rules = fits;
 }

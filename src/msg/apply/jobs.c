@@ -13,6 +13,7 @@
  *
  * In place of the names that it loses, an ended job keeps the numbers of the channels that they selected, and of the rows that
  * it leaves in the index of users. A number does not reveal a name, but lets an undo see which messages the job had asked for.
+ * It also keeps the numbers of the channels in which its users had written, so that its purge need take no others.
  *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  */
@@ -30,6 +31,7 @@ void job_keep(struct arena *arena, struct row_delete_job *row)
     fields_keep(arena, selection_fields(&row->selection));
     row->channel_numbers = arena_copy(arena, row->channel_numbers);
     row->left_rows = arena_copy(arena, row->left_rows);
+    row->user_channels = arena_copy(arena, row->user_channels);
 }
 
 enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret, struct why *why)
@@ -131,6 +133,8 @@ static void add_running(struct msg *msg, struct slot *slot, const struct row_del
 {
     slot->running_jobs++;
     slot->running_names_bytes += names_bytes(row);
+    slot->running_erasures += row->erases;
+    atomic_fetch_add(&msg->running_erasures, row->erases);
     users_begin_job(msg, slot, row);
 }
 
@@ -141,7 +145,14 @@ static void remove_running(struct msg *msg, struct slot *slot, const struct row_
     assert_in_tests(slot->running_names_bytes >= names_bytes(row));
     slot->running_jobs--;
     slot->running_names_bytes -= names_bytes(row);
+    slot->running_erasures -= row->erases;
+    atomic_fetch_sub(&msg->running_erasures, row->erases);
     users_end_job(msg, slot, row->log_index);
+}
+
+bool msg_has_running_erasure(struct msg *msg)
+{
+    return atomic_load(&msg->running_erasures) > 0;
 }
 
 /* slot NULL: the entry is only read. */
@@ -336,11 +347,65 @@ static enum err list_left_rows(struct job_source source, struct row_delete_job *
     return err;
 }
 
+/* Adds to `numbers` the selected channels in which a user has a row, unless `listed` has them. Stops when they are too
+ * many for a list. */
+static enum err add_channels_of_user(struct job_source source, const struct selection *selection, struct bytes user,
+                                     struct map *listed, struct buf *numbers)
+{
+    struct store_value value;
+    store_value_init(&value);
+    struct store_iter *iter =
+        store_iter_user_channels(source.store, source.snapshot, source.slot, user, (struct channel){0});
+
+    enum err err = OK;
+    while (err == OK && map_count(listed) <= JOB_USER_CHANNELS_MAX && store_iter_next(iter)) {
+        struct channel channel = store_iter_channel(iter);
+        if (!selection_has_channel(selection, channel))
+            continue;
+
+        struct row_channel row;
+        err = store_get_channel(source.store, source.snapshot, source.slot, channel, &value, &row);
+        if (err == OK && map_put_u64(listed, row.number, listed) == NULL)
+            buf_put_le64(numbers, row.number);
+    }
+
+    enum err done = store_iter_done(iter);
+    store_value_done(&value);
+    return err == OK ? done : err;
+}
+
+/* Sets row->lists_user_channels and row->user_channels. `row` already has its final state. */
+static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+{
+    if (!job_has_users(row) || !job_concerns_erasures(row))
+        return OK;
+
+    struct buf numbers = BUF_INIT;
+    struct map *listed = map_new();
+    enum err err = OK;
+    for (struct bytes users = row->selection.from_uid, name; err == OK && selection_next_user(&users, &name);)
+        err = add_channels_of_user(source, &row->selection, name, listed, &numbers);
+
+    if (err == OK && map_count(listed) <= JOB_USER_CHANNELS_MAX) {
+        row->lists_user_channels = true;
+        row->user_channels = arena_copy(source.arena, buf_bytes(&numbers));
+    }
+    map_free(listed, NULL);
+    buf_done(&numbers);
+
+    /* If a user row has no channel, the job gets no list, and its purge takes the whole slot. */
+    if (err == OK || err == ERR_NOT_FOUND)
+        return OK;
+    return why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
+}
+
 /* Notes in the row of a job that ends what its names have selected. */
 static enum err list_selected(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     enum err err = list_channels(source, row, why);
-    return err == OK ? list_left_rows(source, row, why) : err;
+    if (err == OK)
+        err = list_left_rows(source, row, why);
+    return err == OK ? list_user_channels(source, row, why) : err;
 }
 
 /* Ends a job. `row` already has its final state, and still has its names. */
@@ -398,8 +463,8 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
     /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
-     * themselves may still be in the files. Purge also after each later change of the job, because the leader records a
-     * job as purged only when its last change is (msg_find_unproven). */
+     * themselves may still be in the files. Purge also after each later change of the job, because the floor
+     * passes a job only when its last change is purged (msg_find_unpurged_job). */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     bool may_keep_name = row.state == DELETE_JOB_RUNNING || row.blocks;

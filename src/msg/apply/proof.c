@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Applies PROOF, which records in the slot what its leader has learned from all nodes: up to which log index they have
- * applied the log, and up to which they have purged its deletes.
+ * applied the log, up to which they have purged its erasures, and up to which they have purged all its deletes.
  *
- * Both facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So the
- * values never go back, and whoever reads them need not ask any other node. Each rise of the second value
+ * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So the
+ * values never go back, and whoever reads them need not ask any other node. Each rise of the last two values
  * also leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
  */
 #include "msg/apply/proof.h"
@@ -18,11 +18,15 @@ static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key
         slot_put_index(msg, slot, key, recorded, index);
 }
 
-static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry)
+static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry, enum purge_scope scope,
+                    uint64_t purged)
 {
-    assert(entry->command->proof.purged < entry->index);
-    const struct command_proof *command = &entry->command->proof;
-    const struct row_proof row = {command->purged, entry->index, entry->command->time_ms, command->replicas};
+    assert(purged < entry->index);
+    const struct row_proof row = {.scope = (uint8_t)scope,
+                                  .purged = purged,
+                                  .log_index = entry->index,
+                                  .time_ms = entry->command->time_ms,
+                                  .replicas = entry->command->proof.replicas};
     slot_add(slot, row_proof_hash(slot->id, &row));
     store_put_proof(msg->batch, slot->id, &row);
 }
@@ -32,12 +36,18 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
     if (command->applied < entry->index) { /* no leader can know more */
+        if (command->erased > proven->erased)
+            put_row(msg, slot, entry, PURGE_ERASURES, command->erased);
         if (command->purged > proven->purged)
-            put_row(msg, slot, entry);
+            put_row(msg, slot, entry, PURGE_ALL, command->purged);
+
         raise_to(msg, slot, STORE_SLOT_APPLIED_EVERYWHERE, &proven->applied, command->applied);
+        raise_to(msg, slot, STORE_SLOT_ERASED_EVERYWHERE, &proven->erased, command->erased);
         raise_to(msg, slot, STORE_SLOT_PURGED_EVERYWHERE, &proven->purged, command->purged);
     }
-    assert_in_tests(proven->purged <= proven->applied);
+
+    assert_in_tests(proven->purged <= proven->erased);
+    assert_in_tests(proven->erased <= proven->applied);
     if (entry->result != NULL)
         entry->result->proven = *proven;
 }
@@ -48,11 +58,11 @@ static bool take_first(void *ret, const struct row_proof *row)
     return false;
 }
 
-enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
-                     struct row_proof *ret)
+enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, enum purge_scope scope,
+                     uint64_t log_index, struct row_proof *ret)
 {
     *ret = (struct row_proof){0};
-    enum err err = store_visit_proofs(store, snapshot, slot, log_index, take_first, ret);
+    enum err err = store_visit_proofs(store, snapshot, slot, scope, log_index, take_first, ret);
     return err == OK && ret->log_index == 0 ? ERR_NOT_FOUND : err;
 }
 
@@ -71,7 +81,7 @@ static bool remove_previous(void *arg, const struct row_proof *row)
         return false;
     if (removal->previous.log_index != 0 && removal->batch != NULL) {
         removal->gone = hash128_add(removal->gone, row_proof_hash(removal->slot, &removal->previous));
-        store_remove_proof(removal->batch, removal->slot, removal->previous.purged);
+        store_remove_proof(removal->batch, removal->slot, &removal->previous);
     }
     removal->previous = *row;
     return true;
@@ -81,19 +91,24 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
                            struct hash128 *ret_gone, struct why *why)
 {
     struct proof_removal removal = {.batch = batch, .slot = slot, .floor = floor};
-    enum err err = store_visit_proofs(store, NULL, slot, 0, remove_previous, &removal);
+    enum err err = OK;
+    for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
+        removal.previous = (struct row_proof){0};
+        err = store_visit_proofs(store, NULL, slot, scope, 0, remove_previous, &removal);
+    }
     *ret_gone = removal.gone;
     return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);
 }
 
-enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, struct msg_proof *ret, struct why *why)
+enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum purge_scope scope,
+                       struct msg_proof *ret, struct why *why)
 {
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct slot_state state;
     struct row_proof row = {0};
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
-    if (err == OK && log_index <= state.proven.purged) {
-        err = proofs_find(msg->store, snapshot, slot, log_index, &row);
+    if (err == OK && log_index <= proven_purged(state.proven, scope)) {
+        err = proofs_find(msg->store, snapshot, slot, scope, log_index, &row);
         if (err != OK)
             err = why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read a proof of slot %u", slot);
     }

@@ -5,12 +5,12 @@
 
 #include "store/proofs.h"
 
-/* Finds the first proof that all nodes have purged the delete at log_index.
+/* Finds the first proof of this scope that covers log_index.
  * Errors: ERR_NOT_FOUND, and those of store_visit_proofs */
 MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                              uint64_t log_index, struct row_proof *ret);
-/* Adds to the batch the removal of the proofs that were recorded up to the log index `floor`, except the last of them.
- * That one still covers the jobs that stay below the floor because they block a user. With batch NULL, only reads the
+                              enum purge_scope scope, uint64_t log_index, struct row_proof *ret);
+/* Adds to the batch the removal of the proofs that were recorded up to the log index `floor`, except the last of
+ * each scope. That one still covers the jobs that stay below the floor because they block a user. With batch NULL, only reads the
  * rows. Sets *ret_gone to the sum of their hashes. Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                     struct hash128 *ret_gone, struct why *why);

@@ -57,7 +57,9 @@ struct floor floor_raised(struct floor old, const struct command_raise_floor *co
 
 bool floor_removes(struct floor floor, const struct row_delete_record *record)
 {
-    return record->log_index <= (delete_is_requested(&record->origin) ? floor.requested : floor.index);
+    /* An edit with `erase` counts as requested: its purge and its certificate need the record. */
+    bool is_requested = delete_is_requested(&record->origin) || record->origin.erases;
+    return record->log_index <= (is_requested ? floor.requested : floor.index);
 }
 
 uint64_t floor_skip_removed(struct floor floor, uint64_t index)

@@ -11,7 +11,7 @@
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
  *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
  *   RULES        the retention rules (expiry.c). Absent: none was ever set.
- *   APPLIED_EVERYWHERE, PURGED_EVERYWHERE
+ *   APPLIED_EVERYWHERE, ERASED_EVERYWHERE, PURGED_EVERYWHERE
  *                log indexes, le64 (proof.c). Absent: 0.
  *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped
  *                without reading its rows. Absent: zeros.
@@ -42,6 +42,7 @@ void slot_free(struct msg *msg, struct slot *slot)
     if (slot != NULL) {
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
         users_free_jobs(msg, slot);
+        atomic_fetch_sub(&msg->running_erasures, slot->running_erasures);
         blocks_clear(msg->blocks, slot->id);
         intern_drop(&msg->rule_sets, slot->encoded_rules);
         free(slot);
@@ -189,6 +190,9 @@ enum err slot_read_proven(struct store *store, const struct store_snapshot *snap
     store_value_init(&value);
     enum err err = read_index(store, snapshot, slot, STORE_SLOT_APPLIED_EVERYWHERE, "applied everywhere", &value,
                               &ret->applied, why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_ERASED_EVERYWHERE, "erased everywhere", &value, &ret->erased,
+                         why);
     if (err == OK)
         err = read_index(store, snapshot, slot, STORE_SLOT_PURGED_EVERYWHERE, "purged everywhere", &value, &ret->purged,
                          why);

@@ -72,6 +72,7 @@ struct slot {
     struct user_job *user_jobs;
     uint32_t user_jobs_count, user_jobs_capacity;
     uint64_t running_jobs, running_names_bytes; /* limited by RUNNING_JOBS_MAX and RUNNING_NAMES_MAX_BYTES */
+    uint32_t running_erasures;                  /* those of the running jobs that have `erases` */
     struct blocks *blocks; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
     /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX];
@@ -144,6 +145,8 @@ struct msg {
 
     /* dedup_ids.c: the secret key of its fingerprints, and the memory of its sets, which heads_bytes includes */
     uint64_t ids_key, ids_bytes;
+
+    atomic_uint running_erasures; /* the sum of running_erasures of all slots; any thread may read it */
 
     /* users.c */
     struct intern_pool job_users;         /* the from_uid values of the running jobs of all slots */

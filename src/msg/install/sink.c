@@ -110,6 +110,9 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_SUCCESSOR:
     case STORE_SLOT_LAST_BACKUP:
     case STORE_SLOT_UNUSED:
+    case STORE_SLOT_ERASED:
+    case STORE_SLOT_ERASED_EVERYWHERE:
+    case STORE_SLOT_VALUES_REPLACED:
         break;
     }
     return OK;

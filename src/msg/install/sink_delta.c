@@ -462,7 +462,7 @@ static enum err merge_user_channel(struct msg_sink *sink, const struct store_row
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     struct row_proof own;
-    enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.purged, &own);
+    enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &own);
     if (err == OK && own.purged == row->proof.purged)
         return OK;
     if (err != OK && err != ERR_NOT_FOUND)

@@ -511,7 +511,9 @@ static bool add_proof(void *arg, const struct row_proof *row)
 
 static enum err check_proofs(struct row_check *check, struct why *why)
 {
-    enum err err = store_visit_proofs(check->store, check->snapshot, check->slot, 0, add_proof, check);
+    enum err err = OK;
+    for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++)
+        err = store_visit_proofs(check->store, check->snapshot, check->slot, scope, 0, add_proof, check);
     return err == OK ? OK : fault(check, err, "proofs", why);
 }
 

@@ -124,7 +124,7 @@ static struct msg_delete_job describe(const struct job_page_search *listing, con
     struct msg_delete_job item = item_of(listing->source.slot, row);
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
-        item.is_purged_everywhere = row->ended_index <= listing->proven.purged;
+        item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
         item.is_old = row->ended_index <= listing->floor.requested;
         item.is_confirmed = is_confirmed(listing->query, row);
     }
@@ -235,16 +235,23 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
-/* Returns a log index such that every job which has ended up to it is missing from the list. */
-static uint64_t settled_index(const struct job_page_search *listing)
+/* Returns a log index such that every job of this scope which has ended up to it is missing from the list. */
+static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->list == MSG_JOBS_UNAPPLIED)
         return listing->proven.applied;
-    uint64_t ret = listing->proven.purged;
+    uint64_t ret = proven_purged(listing->proven, scope);
     for (uint32_t i = 0; i < query->consumers_count; i++)
         ret = MIN(ret, query->consumers[i].confirmed);
     return ret;
+}
+
+/* Between two routine purges, thousands of erasures can finish. Their index entries show that, so no row is read. */
+static bool add_unless_erased(void *arg, const struct job_entry *entry)
+{
+    bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
+    return is_settled || add_candidate(arg, entry);
 }
 
 static enum err find_candidates(struct job_page_search *listing)
@@ -259,9 +266,12 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK || list == MSG_JOBS_PARTIAL)
         return err;
     err = add_candidates(listing, jobs_all_of(JOB_INDEX_RUNNING));
-    if (err == OK)
-        err = add_candidates(listing, jobs_changed_after(settled_index(listing)));
-    return err;
+    if (err != OK)
+        return err;
+
+    struct job_source source = listing->source;
+    struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
+    return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_erased, listing);
 }
 
 static int highest_first(const void *a, const void *b)
@@ -424,18 +434,44 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
     return err;
 }
 
+struct unpurged_job {
+    struct msg_proven proven;
+    uint64_t max_index, found;
+};
+
+static bool pass_if_purged(void *arg, const struct job_entry *entry)
+{
+    struct unpurged_job *search = arg;
+    if (entry->number > search->max_index)
+        return false;
+    if (entry->number > proven_purged(search->proven, purge_scope_of(entry->erases)))
+        search->found = entry->number;
+    return search->found == 0;
+}
+
+enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t *ret)
+{
+    struct unpurged_job search = {.max_index = max_index};
+    enum err err = slot_read_proven(msg->store, NULL, slot, &search.proven, NULL);
+    if (err == OK)
+        err = store_visit_jobs(msg->store, NULL, slot, jobs_changed_after(MAX(floor, search.proven.purged)),
+                               pass_if_purged, &search);
+    *ret = search.found;
+    return err;
+}
+
 /* The first delete record or change of an ended job above a log index. */
 struct first_entry {
-    uint64_t index;             /* 0: there is none */
-    uint64_t job_index, job_ms; /* of the first job, and since when it waits; 0: there is no such job */
-    uint64_t above;             /* that log index */
+    uint64_t index;  /* 0: there is none */
+    uint64_t job_ms; /* since when the first job waits; 0: there is no such job */
+    uint64_t above;  /* that log index */
 };
 
 /* A job waits since it began. But if only a later change is open, such as a renewal after years, it waits since then. */
 static bool take_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
-    first->index = first->job_index = row->changed_index;
+    first->index = row->changed_index;
     first->job_ms = MAX(row->ended_index > first->above ? row->began_ms : row->changed_ms, 1);
     return false;
 }
@@ -459,20 +495,24 @@ static enum err find_first_above(struct job_source source, struct floor floor, u
 enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret)
 {
     struct first_entry unapplied = {0}, unpurged = {0};
-    struct floor floor;
+    struct slot_state state = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     const struct job_source source = {msg->store, snapshot, slot, NULL};
-    enum err err = slot_read_proven(msg->store, snapshot, slot, &ret->proven, NULL);
+    enum err err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     if (err == OK)
-        err = slot_read_floor(msg->store, snapshot, slot, &floor, NULL);
-    if (err == OK)
-        err = find_first_above(source, floor, ret->proven.applied, &unapplied);
-    if (err == OK)
-        err = find_first_above(source, floor, ret->proven.purged, &unpurged);
+        err = find_first_above(source, state.floor, state.proven.applied, &unapplied);
+
+    /* Records can leave the delete log before they are purged. Those deletes need their proof too. */
+    if (state.floor.index > state.proven.purged)
+        unpurged.index = state.proven.purged + 1;
+    else if (err == OK)
+        err = find_first_above(source, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
-    ret->unapplied = unapplied.index;
-    ret->unpurged = unpurged.index;
-    ret->unpurged_job = unpurged.job_index;
-    ret->job_ms = unapplied.job_ms;
+
+    *ret = (struct msg_unproven){.proven = state.proven,
+                                 .unapplied = unapplied.index,
+                                 .unpurged = unpurged.index,
+                                 .unerased = state.erase > state.proven.erased ? state.proven.erased + 1 : 0,
+                                 .job_ms = unapplied.job_ms};
     return err;
 }

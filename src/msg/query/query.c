@@ -64,7 +64,10 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         return err;
     case MSG_QUERY_DELETE:
         err = msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
-        return err == OK ? msg_get_proof(msg, query->slot, query->number, &ret->proof, why) : err;
+        if (err != OK)
+            return err;
+        return msg_get_proof(msg, query->slot, query->number, purge_scope_of(ret->record.origin.erases), &ret->proof,
+                             why);
     case MSG_QUERY_PREVIEW:
         return msg_preview_delete(msg, &query->preview, arena, &ret->preview, &ret->applied_index, why);
     case MSG_QUERY_SELECTED:

@@ -172,8 +172,8 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
     uint64_t key = row->is.number;
     struct bytes value = row->is.small;
     struct reader reader = reader_of(value);
-    bool is_about_nodes =
-        key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE || key == STORE_SLOT_PURGED_EVERYWHERE;
+    bool is_about_nodes = key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE ||
+                          key == STORE_SLOT_PURGED_EVERYWHERE || key == STORE_SLOT_ERASED_EVERYWHERE;
     if (key == STORE_SLOT_FLOOR && !floor_decode(value, &merge->state.floor))
         return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
     if (key == STORE_SLOT_FLOOR) {

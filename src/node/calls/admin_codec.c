@@ -116,7 +116,8 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
 
 static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
-    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged);
+    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged[PURGE_ALL],
+                  &item->purged[PURGE_ERASURES]);
     codec_bool(codec, &item->is_silent);
     codec_bool(codec, &item->unheard);
     codec_u8(codec, &item->checked, NODE_DIVERGED);

@@ -46,7 +46,7 @@ static void fan_release(struct fan *fan)
 static bool take_former(const struct fan *fan, struct node_admin_item *item)
 {
     raft_index index = fan->call->replicas.delete_index;
-    if (item->purged >= index || strcmp(item->skipped_reason, NODE_NO_REPLICA) == 0)
+    if (item->purged[PURGE_ALL] >= index || strcmp(item->skipped_reason, NODE_NO_REPLICA) == 0)
         return false;
     if (item->unheard || strcmp(item->skipped_reason, NODE_FORMER_REPLICA) == 0)
         item->applied = index;

@@ -27,7 +27,9 @@ static enum err read_delete(struct node *node, slot_id slot, raft_index index, s
     enum err err = msg_get_delete(node->msg, slot, index, arena, &ret->record, NULL);
     if (err == ERR_NOT_FOUND || err == ERR_COLLECTED || err == ERR_CONFLICT)
         return OK;
-    return err == OK ? msg_get_proof(node->msg, slot, index, &ret->proof, NULL) : err;
+    if (err != OK)
+        return err;
+    return msg_get_proof(node->msg, slot, index, purge_scope_of(ret->record.origin.erases), &ret->proof, NULL);
 }
 
 static enum err read_job(struct node *node, slot_id slot, struct bytes id, struct arena *arena, struct recorded *ret)
@@ -39,7 +41,7 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
     if (err != OK || found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
         return err;
     ret->job = found.items[0];
-    return msg_get_proof(node->msg, slot, ret->job.ended_index, &ret->proof, NULL);
+    return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof, NULL);
 }
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */

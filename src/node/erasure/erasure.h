@@ -2,8 +2,8 @@
 /* Erases messages, and proves it:
  *
  *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
- *                    their keys, purged_index.c stores how far each slot is purged, and purge_counts.c counts the
- *                    pending deletes for the metrics
+ *                    their keys, erased_channels.c the channels of erasures, purged_index.c stores how far each slot is
+ *                    purged, and purge_counts.c counts the pending deletes for the metrics
  *   proof.c          records in each slot how far all nodes have applied and purged its deletes
  *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement
  *
@@ -15,9 +15,6 @@
 
 struct buf;
 struct group;
-struct msg;
-struct store;
-struct store_purge;
 
 /* ---- deleted messages in the files of this node ----------------------------------------------- */
 struct purge *purge_new(uint32_t slots);
@@ -34,24 +31,12 @@ void purge_replaced(struct group *group, raft_index index, bool is_full);
 /* Called when the next disk job discards log entries that were never applied. Their payloads stay in the log's
  * files until a purge has reached log index `from`. */
 void purge_discarded(struct group *group, raft_index from);
-/* Returns the log index up to which deletes are purged from all files of this node; 0 if none is. */
-raft_index purge_get(struct group *group);
+/* Returns the log index up to which the deletes of this scope are purged from all files of this node; 0 if none is. */
+raft_index purge_get(struct group *group, enum purge_scope scope);
 const char *purge_blocked_by(const struct group *group); /* what the slot's next purge waits for (static), or NULL */
 /* For a slot that this node does not hold: returns why its files may still have rows of the slot (static), or NULL. */
 const char *purge_find_leftover(struct group *group);
 void purge_get_metrics(const struct node *node, struct node_metrics *ret);
-
-/* What one run of the purge (a *pass*) does for one slot: it purges the deletes with a log index in
- * (purged, target]. */
-struct purge_part {
-    slot_id slot;
-    raft_index purged, target;
-    bool is_dropped; /* the files may have rows of a removed or replaced replica */
-};
-/* Adds the key ranges of the part's deletes to `files`, the list of key ranges to purge. Adds the whole slot instead
- * if there are about `max` ranges or more. Thread: any */
-void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
-                    struct store_purge *files);
 
 /* ---- what all nodes have applied and purged --------------------------------------------------- */
 struct proofs *proofs_new(uint32_t slots);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them.
+/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them: the
+ * erasures, and all deletes (enum purge_scope).
  *
- * The leader learns both from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica. It
+ * The leader learns that from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica. It
  * then commits a PROOF command. From then on any replica can tell, with no other node, and a node that is down later
  * takes nothing back.
  *
@@ -92,16 +93,18 @@ static bool are_complete(const struct group *group, const struct node_admin *ans
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
                                        raft_index in_question)
 {
-    struct command_proof ret = {.applied = in_question, .purged = in_question};
+    struct command_proof ret = {.applied = in_question, .erased = in_question, .purged = in_question};
     node_id members[GROUP_NODES_MAX];
     static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
     for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
         node_set_add(&ret.replicas, (uint32_t)members[i]);
     for (uint32_t i = 0; i < answers->items_count; i++) {
         ret.applied = MIN(ret.applied, answers->items[i].applied);
-        ret.purged = MIN(ret.purged, answers->items[i].purged);
+        ret.erased = MIN(ret.erased, answers->items[i].purged[PURGE_ERASURES]);
+        ret.purged = MIN(ret.purged, answers->items[i].purged[PURGE_ALL]);
     }
-    ret.purged = MIN(ret.purged, ret.applied);
+    ret.erased = MIN(ret.erased, ret.applied);
+    ret.purged = MIN(ret.purged, ret.erased);
     return ret;
 }
 
@@ -118,8 +121,10 @@ static bool is_news(const struct group *group, const struct node_call *call, str
     const struct msg_unproven *known = &proof_of(group)->known;
     bool is_own = call == &proof_of(group)->call;
     raft_index to_apply = is_own ? known->unapplied : call->replicas.delete_index;
+    raft_index to_erase = is_own ? known->unerased : call->replicas.delete_index;
     raft_index to_purge = is_own ? known->unpurged : call->replicas.delete_index;
     return newly_covers(proof.applied, known->proven.applied, to_apply) ||
+           newly_covers(proof.erased, known->proven.erased, to_erase) ||
            newly_covers(proof.purged, known->proven.purged, to_purge);
 }
 
@@ -140,11 +145,13 @@ static bool should_record(const struct group *group, const struct node_call *cal
 /* Asserts that the proof claims no more than each node has answered, whatever the answers are. */
 static void assert_is_proven(struct command_proof proof, const struct node_call *call)
 {
-    assert(proof.purged <= proof.applied);
+    assert(proof.purged <= proof.erased);
+    assert(proof.erased <= proof.applied);
     assert(proof.applied <= call->replicas.delete_index);
     for (uint32_t i = 0; i < call->admin->items_count; i++) {
         assert(proof.applied <= call->admin->items[i].applied);
-        assert(proof.purged <= call->admin->items[i].purged);
+        assert(proof.erased <= call->admin->items[i].purged[PURGE_ERASURES]);
+        assert(proof.purged <= call->admin->items[i].purged[PURGE_ALL]);
     }
 }
 
@@ -199,7 +206,8 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
     bool may_be_applied = known->unapplied != 0;
-    bool may_be_purged = known->unpurged != 0 && purge_get(group) >= known->unpurged;
+    bool may_be_purged = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
+    may_be_purged |= known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
     struct raft_status status;
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < status.peers_count; i++) {

@@ -2,13 +2,22 @@
 /* Removes the bytes of deleted messages from the files of this node.
  *
  * No read returns a message after its delete, but its bytes stay in the tables (SST files) of RocksDB and in the Raft
- * log. A *pass* removes them for all slots that are due (purge_due.c), each up to the index that the slot had applied
+ * log. A *pass* removes them for the slots that are due (purge_due.c), each up to the index that the slot had applied
  * when the pass began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally
- * stores up to which log index each slot is purged: its *purged index* (purged_index.c). One pass runs at a time.
- * STATE_ROWS lists its transitions. */
+ * stores up to which log index each slot is purged (purged_index.c). STATE_ROWS lists its transitions.
+ *
+ * There are two kinds of passes:
+ *
+ *   urgent    takes the channels of the erasures, and is usually done in a second or two
+ *   routine   takes all deletes. Beside a retention rule it rewrites nearly every table, which can take hours
+ *
+ * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in any
+ * pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
+#include "msg/jobs.h"
 #include "node/disk/background.h"
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
@@ -20,8 +29,8 @@
 #include "sys/log.h"
 
 enum pass_state {
-    PASS_IDLE,        /* no pass runs; the slots are scanned once a second */
-    PASS_PLANNED,     /* the slots of the pass are chosen */
+    PASS_IDLE,        /* there is no pass of this kind */
+    PASS_PAUSED,      /* the slots of the pass are chosen, and it waits for its turn */
     PASS_REWRITING,   /* a background thread rewrites the tables that have deleted keys */
     PASS_TABLES_KEPT, /* old tables cannot be deleted yet, for example because of a RocksDB snapshot */
     PASS_SHORTENING,  /* the slots remove the applied entries from their Raft logs */
@@ -32,23 +41,23 @@ enum pass_state {
     PASS_STATES
 };
 
-struct purge {
-    struct purge_slot *slots; /* owned; one for each slot */
+/* Times are monotonic, unless they are called cluster times. */
+struct pass {
+    enum pass_kind kind;
     enum pass_state state;
-    uint64_t entered_ms; /* when the state was entered. Times are monotonic, except clean_ms */
+    uint64_t entered_ms; /* when the state was entered */
 
-    uint64_t scanned_ms;      /* of the last scan */
-    slot_id next_reread;      /* the first slot that the next scan rereads in rotation (scan_slots) */
-    uint64_t resume_ms;       /* no pass begins before this time */
-    const char *postponed_by; /* static string: why the last pass could not rewrite the tables, or NULL */
+    uint64_t resume_ms;       /* no pass of this kind begins before this time */
+    const char *postponed_by; /* static string: why the last one could not rewrite the tables, or NULL */
 
-    uint64_t began_ms;      /* of the current pass */
+    uint64_t began_ms;
+    uint64_t target_ms;     /* the cluster time at which the slots had applied their targets */
     const char *blocked_by; /* static string: what the pass waits for, or NULL */
     uint32_t last_old_log;  /* RENEWING: the log files up to this number must be deleted */
     uint64_t clean_ms;      /* CLEAN, SAVING: the cluster time at which the files became clean */
     struct disk_task save;
 
-    /* In PASS_REWRITING, the background thread reads `parts`, and owns the fields after parts_count. */
+    /* In PASS_REWRITING, the background thread owns the scopes of `parts`, and the fields after parts_count. */
     struct node_background_job rewrite;
     struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
@@ -61,17 +70,28 @@ struct purge {
     struct why why;
 };
 
-static void scan_and_plan(struct node *node), start_rewrite(struct node *node), retry_rewrite(struct node *node),
-    shorten_logs(struct node *node), renew_log(struct node *node), check_log_files(struct node *node),
-    start_save(struct node *node);
+struct purge {
+    struct purge_slot *slots; /* owned; one for each slot */
+    struct pass passes[PASS_KINDS];
+
+    uint64_t scanned_ms; /* of the last scan */
+    slot_id next_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
+    bool has_new_scan;   /* no pass has been planned from it yet */
+
+    uint64_t gathering_ms;     /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
+    uint64_t routine_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
+};
+
+typedef void pass_tick(struct node *node, struct pass *pass);
+static pass_tick retry_rewrite, shorten_logs, renew_log, check_log_files, start_save;
 
 #define BIT(state) (1u << PASS_##state)
 
 /* clang-format off */
 #define STATE_ROWS(X) \
-    X(IDLE, scan_and_plan, BIT(PLANNED)) \
-    X(PLANNED, start_rewrite, BIT(REWRITING)) \
-    X(REWRITING, NULL, BIT(SHORTENING) | BIT(TABLES_KEPT) | BIT(IDLE)) \
+    X(IDLE, NULL, BIT(PAUSED)) \
+    X(PAUSED, NULL, BIT(REWRITING)) \
+    X(REWRITING, NULL, BIT(SHORTENING) | BIT(TABLES_KEPT) | BIT(PAUSED) | BIT(IDLE)) \
     X(TABLES_KEPT, retry_rewrite, BIT(REWRITING)) \
     X(SHORTENING, shorten_logs, BIT(SHORTENED)) \
     X(SHORTENED, renew_log, BIT(RENEWING)) \
@@ -81,8 +101,8 @@ static void scan_and_plan(struct node *node), start_rewrite(struct node *node), 
 /* clang-format on */
 
 static const struct {
-    void (*tick)(struct node *node); /* NULL: another thread works, and rewrite_done or save_done leaves the state */
-    unsigned next;                   /* the states that may follow */
+    pass_tick *tick; /* NULL: take_turns, rewrite_done or save_done leaves the state */
+    unsigned next;   /* the states that may follow */
 } states[PASS_STATES] = {
 #define X(state, tick, next) [PASS_##state] = {tick, next},
     STATE_ROWS(X)
@@ -94,31 +114,37 @@ static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
 #undef X
 
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
-static void enter(struct node *node, enum pass_state next, const char *blocked_by)
+static void enter(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
-    struct purge *purge = node->purge;
-    assert(states[purge->state].next & 1u << next);
-    purge->state = next;
-    purge->entered_ms = node->now_ms;
-    purge->blocked_by = blocked_by;
+    assert(states[pass->state].next & 1u << next);
+    pass->state = next;
+    pass->entered_ms = node->now_ms;
+    pass->blocked_by = blocked_by;
 }
 
-static uint64_t ms_in_state(const struct node *node)
+static uint64_t ms_in_state(const struct node *node, const struct pass *pass)
 {
-    return node->now_ms - node->purge->entered_ms;
+    return node->now_ms - pass->entered_ms;
 }
 
-/* Takes all slots out of the pass. Deletes that the pass has not purged count as pending again. */
-static void end_pass(struct node *node)
+static bool is_working(const struct pass *pass)
+{
+    return pass->state != PASS_IDLE && pass->state != PASS_PAUSED;
+}
+
+/* Takes all slots out of the pass. */
+static void end_pass(struct node *node, struct pass *pass)
 {
     struct purge *purge = node->purge;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        purge_counts_end_pass(&purge->slots[i].counts, false);
-        purge->slots[i].part = NULL;
-    }
-    store_purge_done(&purge->files);
-    purge->has_keys = false;
-    enter(node, PASS_IDLE, NULL);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        purge->slots[i].parts[pass->kind] = NULL;
+    store_purge_done(&pass->files);
+    pass->has_keys = false;
+
+    /* The routine pass gets as much time as the urgent one has taken, and at least one step. */
+    if (pass->kind == PASS_URGENT)
+        purge->routine_until_ms = node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
+    enter(node, pass, PASS_IDLE, NULL);
 }
 
 /* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
@@ -129,11 +155,15 @@ static void end_pass(struct node *node)
 static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
-    uint64_t max_records = NODE_PURGE_COUNT_MAX;
+    purge->scanned_ms = node->now_ms;
+    purge->has_new_scan = true;
+
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
+
+    uint64_t max_records = NODE_PURGE_COUNT_MAX;
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
         purged_index_load(group);
         enum err err = purge_due_read(group, purge_slot_of(group));
@@ -153,134 +183,187 @@ static bool has_unpurged_bytes(const struct purge_slot *slot)
     return slot->due.since_ms != 0 || slot->purged.state == PURGED_DROPPED;
 }
 
-/* Whether a pass can purge the slot now. A log cannot be shortened during an install. And while the rows of a replica
- * are being removed, rewritten tables would still have them. */
+/* Whether a pass can purge the slot now. */
 static bool can_purge(const struct group *group)
 {
+    /* The deletes of an incomplete replica are not known. */
+    if (!replica_is_complete(group) && purge_slot_of(group)->purged.state != PURGED_DROPPED)
+        return false;
+
+    /* A log cannot be shortened during an install. And while the rows of a replica are being removed, rewritten tables
+     * would still have them. */
     bool is_log_held = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
     return !is_log_held && group->state != REPLICA_REMOVING;
 }
 
+/* Whether a pass of this kind should begin. */
+static bool is_due(struct node *node, struct pass *pass)
+{
+    if (pass->state != PASS_IDLE || node->now_ms < pass->resume_ms)
+        return false;
+
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (purge_is_due(node, &node->purge->slots[i], pass->kind) && can_purge(&node->groups[i]))
+            return true;
+    pass->postponed_by = NULL;
+    return false;
+}
+
+/* Whether a pass that begins now takes the slot. Each pass shortens all Raft logs, so a routine pass takes all slots that
+ * have anything to purge, and an urgent one all dropped replicas. */
+static bool takes_slot(const struct pass *pass, const struct group *group)
+{
+    const struct purge_slot *slot = purge_slot_of(group);
+    bool is_urgent = slot->due.is_urgent || slot->purged.state == PURGED_DROPPED;
+    return (pass->kind == PASS_ROUTINE || is_urgent) && has_unpurged_bytes(slot) && can_purge(group);
+}
+
 /* Adds the slot to the pass that is being planned. */
-static void add_part(struct purge *purge, const struct group *group)
+static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
-    assert(slot->part == NULL);
+    assert(slot->parts[pass->kind] == NULL);
     assert(slot->purged.state != PURGED_UNREAD);
     assert(group->state != REPLICA_REMOVING); /* rewritten tables would still have its rows */
-    assert(purge->parts_count < group->node->groups_count);
-    struct purge_part *part = &purge->parts[purge->parts_count++];
+    assert(pass->parts_count < group->node->groups_count);
+
     /* No delete of an incomplete replica counts as purged: its install can write messages after the rewrite. */
+    struct purge_part *part = &pass->parts[pass->parts_count++];
     *part = (struct purge_part){.slot = group->slot,
-                                .purged = slot->purged.index,
+                                .before = slot->purged,
                                 .target = replica_is_complete(group) ? group->applied : 0,
-                                .is_dropped = slot->purged.state == PURGED_DROPPED};
-    assert_in_tests(part->target >= part->purged);
-    slot->part = part;
-    purge_counts_begin_pass(&slot->counts);
+                                .scope = pass->kind == PASS_URGENT ? PURGE_ERASURES : PURGE_ALL,
+                                .counts = slot->counts.later};
+    assert_in_tests(part->target >= part->before.erased);
+    slot->parts[pass->kind] = part;
 }
 
-/* Fills purge->parts, which stay empty if nothing is due. If the only due slots are those with a request for an
- * immediate purge (is_urgent), the pass has only those, so that it is short. If another slot is due, the pass has all
- * slots with unpurged bytes. */
-static void choose_slots(struct node *node)
+static void plan(struct node *node, struct pass *pass)
+{
+    assert(!pass->has_keys); /* rewrite_run would use those of the last pass */
+    pass->parts_count = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (takes_slot(pass, &node->groups[i]))
+            add_part(pass, &node->groups[i]);
+
+    pass->files.takes_steps = pass->kind == PASS_ROUTINE;
+    pass->began_ms = node->now_ms;
+    pass->target_ms = node_time_ms(node);
+    if (pass->kind == PASS_ROUTINE)
+        log_info("node", "a routine purge begins", "slots=%" PRIu32, pass->parts_count);
+    enter(node, pass, PASS_PAUSED, NULL);
+}
+
+/* Whether an urgent pass should begin. A job ends slot by slot, so the pass waits a little for the other slots. */
+static bool is_urgent_pass_ready(struct node *node)
 {
     struct purge *purge = node->purge;
-    bool takes_all = false;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        const struct purge_slot *slot = &purge->slots[i];
-        takes_all |= !slot->due.is_urgent && purge_is_due(node, slot) && can_purge(&node->groups[i]);
+    if (!is_due(node, &purge->passes[PASS_URGENT])) {
+        purge->gathering_ms = 0;
+        return false;
     }
-    purge->parts_count = 0;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        const struct purge_slot *slot = &purge->slots[i];
-        bool is_wanted = slot->due.is_urgent || takes_all;
-        if (is_wanted && has_unpurged_bytes(slot) && can_purge(&node->groups[i]))
-            add_part(purge, &node->groups[i]);
-    }
+
+    if (purge->gathering_ms == 0)
+        purge->gathering_ms = node->now_ms;
+    if (msg_has_running_erasure(node->msg) && node->now_ms - purge->gathering_ms < NODE_PURGE_GATHER_MS)
+        return false;
+    purge->gathering_ms = 0;
+    return true;
 }
 
-/* Once a second, updates what each slot has to purge, and begins a pass if a slot is due. */
-static void scan_and_plan(struct node *node)
+/* ---- PAUSED, REWRITING, TABLES_KEPT: the tables ----------------------------------------------- */
+
+static void start_rewrite(struct node *node, struct pass *pass)
+{
+    assert(pass->parts_count > 0);
+    enter(node, pass, PASS_REWRITING, pass->blocked_by);
+    background_submit(node, &pass->rewrite);
+}
+
+/* Called while no pass works. Plans the passes that are due, and lets one of them work. */
+static void take_turns(struct node *node)
 {
     struct purge *purge = node->purge;
-    if (node->now_ms < purge->scanned_ms + NODE_SECOND_MS)
-        return;
-    purge->scanned_ms = node->now_ms;
-    scan_slots(node);
-    if (node->is_failed || node->now_ms < purge->resume_ms)
-        return;
-    choose_slots(node);
-    if (purge->parts_count == 0) {
-        purge->postponed_by = NULL;
-        return;
+    struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
+    bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
+
+    if (purge->has_new_scan && !has_routine_turn) {
+        purge->has_new_scan = false;
+        if (is_due(node, routine))
+            plan(node, routine);
+        if (is_urgent_pass_ready(node))
+            plan(node, urgent);
     }
-    assert(!purge->has_keys); /* rewrite_run would use those of the last pass */
-    purge->began_ms = node->now_ms;
-    enter(node, PASS_PLANNED, NULL);
+
+    if (urgent->state == PASS_PAUSED)
+        start_rewrite(node, urgent);
+    else if (routine->state == PASS_PAUSED)
+        start_rewrite(node, routine);
 }
 
-/* ---- PLANNED, REWRITING, TABLES_KEPT: the tables ---------------------------------------------- */
-
-static void start_rewrite(struct node *node)
+static void retry_rewrite(struct node *node, struct pass *pass)
 {
-    assert(node->purge->parts_count > 0);
-    enter(node, PASS_REWRITING, node->purge->blocked_by);
-    background_submit(node, &node->purge->rewrite);
-}
-
-static void retry_rewrite(struct node *node)
-{
-    if (ms_in_state(node) >= NODE_PURGE_RETRY_MS)
-        start_rewrite(node);
+    bool waits_for_snapshot = strcmp(pass->kept_by, "snapshot") == 0;
+    if (ms_in_state(node, pass) >= (waits_for_snapshot ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS))
+        start_rewrite(node, pass);
 }
 
 /* Finds the key ranges of the pass, and rewrites the tables that have them. Thread: background */
 static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
-    struct purge *purge = node->purge;
-    for (uint32_t i = 0; i < purge->parts_count && !purge->has_keys; i++)
-        purge_add_keys(node->store, node->msg, &purge->parts[i], NODE_PURGE_RANGES_MAX / purge->parts_count,
-                       &purge->files);
-    purge->has_keys = true;
-    purge->err = store_purge(node->store, &purge->files, &purge->kept_by, &purge->why);
+    struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
+    for (uint32_t i = 0; i < pass->parts_count && !pass->has_keys; i++)
+        purge_add_keys(node->store, node->msg, &pass->parts[i], NODE_PURGE_RANGES_MAX / pass->parts_count,
+                       &pass->files);
+    pass->has_keys = true;
+    pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
 }
 
 /* Ends a pass that cannot rewrite the tables. After the pause, a new pass chooses its slots again. */
-static void postpone(struct node *node, const char *cause, uint64_t pause_ms)
+static void postpone(struct node *node, struct pass *pass, const char *cause, uint64_t pause_ms)
 {
-    struct purge *purge = node->purge;
-    if (purge->postponed_by != cause)
+    if (pass->postponed_by != cause)
         log_warn("node", "the purge of deleted messages is postponed", "blocked_by=%s", cause);
-    purge->postponed_by = cause;
-    purge->resume_ms = node->now_ms + pause_ms;
-    end_pass(node);
+    pass->postponed_by = cause;
+    pass->resume_ms = node->now_ms + pause_ms;
+    end_pass(node, pass);
 }
 
-/* Handles the result of rewrite_run on the node loop: postpones the pass, waits for old tables to go, or continues
- * with the Raft log. */
+static void rewrite_failed(struct node *node, struct pass *pass)
+{
+    if (pass->err == ERR_CORRUPT) { /* the table must be repaired first */
+        postpone(node, pass, "damaged_table", 0);
+    } else if (pass->err == ERR_DISK_FULL) {
+        /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
+        postpone(node, pass, "disk", 10 * MIN(ms_in_state(node, pass), NODE_PURGE_PAUSE_MS));
+    } else { /* if the database itself has failed, store_poll stops the node */
+        log_warn("node", "cannot purge deleted messages, trying again later", "detail=%s", LOG_QUOTED(pass->why.text));
+        postpone(node, pass, "error", NODE_PURGE_PAUSE_MS);
+    }
+}
+
+/* Handles the result of rewrite_run on the node loop: postpones the pass, pauses it, waits for old tables to go, or
+ * continues with the Raft log. */
 static void rewrite_done(struct node_background_job *job)
 {
     struct node *node = job->node;
-    struct purge *purge = node->purge;
-    assert(purge->state == PASS_REWRITING);
-    if (purge->err == ERR_CORRUPT) { /* the table must be repaired first */
-        postpone(node, "damaged_table", 0);
-    } else if (purge->err == ERR_DISK_FULL) {
-        /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
-        postpone(node, "disk", 10 * MIN(ms_in_state(node), NODE_PURGE_PAUSE_MS));
-    } else if (purge->err != OK) { /* if the database itself has failed, store_poll stops the node */
-        log_warn("node", "cannot purge deleted messages, trying again later", "detail=%s", LOG_QUOTED(purge->why.text));
-        postpone(node, "error", NODE_PURGE_PAUSE_MS);
-    } else if (purge->kept_by != NULL) {
-        purge->postponed_by = NULL;
-        enter(node, PASS_TABLES_KEPT, purge->kept_by);
-    } else {
-        purge->postponed_by = NULL;
+    struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
+    assert(pass->state == PASS_REWRITING);
+    if (pass->err != OK) {
+        rewrite_failed(node, pass);
+        return;
+    }
+
+    pass->postponed_by = NULL;
+    if (pass->kept_by == NULL) {
         for (uint32_t i = 0; i < node->groups_count; i++)
-            purge->slots[i].log_to = node->groups[i].applied;
-        enter(node, PASS_SHORTENING, NULL);
+            node->purge->slots[i].log_to = node->groups[i].applied;
+        enter(node, pass, PASS_SHORTENING, NULL);
+    } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) {
+        enter(node, pass, PASS_PAUSED, NULL);
+    } else {
+        enter(node, pass, PASS_TABLES_KEPT, pass->kept_by);
     }
 }
 
@@ -289,72 +372,76 @@ static void rewrite_done(struct node_background_job *job)
 /* Shortens the Raft logs of all slots, also of those outside the pass, so that fewer entries must be copied when the
  * log's files are replaced. For up to NODE_PURGE_WAIT_MS, waits until the members that are up have received the
  * entries. After that, waits only until the logs of the pass's own slots are shortened. */
-static void shorten_logs(struct node *node)
+static void shorten_logs(struct node *node, struct pass *pass)
 {
-    struct purge *purge = node->purge;
-    bool is_patient = ms_in_state(node) < NODE_PURGE_WAIT_MS;
-    purge->blocked_by = NULL;
+    bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
+    pass->blocked_by = NULL;
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        const char *blocked_by = raft_log_shorten(&node->groups[i], purge->slots[i].log_to, is_patient);
-        if (blocked_by != NULL && (is_patient || purge->slots[i].part != NULL))
-            purge->blocked_by = blocked_by;
+        const struct purge_slot *slot = &node->purge->slots[i];
+        const char *blocked_by = raft_log_shorten(&node->groups[i], slot->log_to, is_patient);
+        if (blocked_by != NULL && (is_patient || slot->parts[pass->kind] != NULL))
+            pass->blocked_by = blocked_by;
     }
-    if (purge->blocked_by == NULL)
-        enter(node, PASS_SHORTENED, NULL);
+    if (pass->blocked_by == NULL)
+        enter(node, pass, PASS_SHORTENED, NULL);
 }
 
 /* Asks the disk thread to replace all current files of the Raft log. */
-static void renew_log(struct node *node)
+static void renew_log(struct node *node, struct pass *pass)
 {
     uint32_t oldest;
-    store_get_log_files(node->store, &oldest, &node->purge->last_old_log);
+    store_get_log_files(node->store, &oldest, &pass->last_old_log);
     disk_renew_log(node);
-    enter(node, PASS_RENEWING, "raft_log");
+    enter(node, pass, PASS_RENEWING, "raft_log");
 }
 
 /* Ends PASS_RENEWING when all old files of the Raft log are gone. Repeats the request if that takes too long. */
-static void check_log_files(struct node *node)
+static void check_log_files(struct node *node, struct pass *pass)
 {
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    if (oldest > node->purge->last_old_log) {
-        node->purge->clean_ms = node_time_ms(node);
-        enter(node, PASS_CLEAN, NULL);
-    } else if (ms_in_state(node) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
+    if (oldest > pass->last_old_log) {
+        pass->clean_ms = node_time_ms(node);
+        enter(node, pass, PASS_CLEAN, NULL);
+    } else if (ms_in_state(node, pass) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
         disk_renew_log(node);
-        enter(node, PASS_RENEWING, "raft_log");
+        enter(node, pass, PASS_RENEWING, "raft_log");
     }
 }
 
 /* ---- CLEAN, SAVING: the purged indexes -------------------------------------------------------- */
 
 /* Asserts that the pass has left no file with the bytes that it purges. */
-static void assert_files_are_clean(const struct node *node)
+static void assert_files_are_clean(const struct node *node, const struct pass *pass)
 {
-    const struct purge *purge = node->purge;
-    assert(purge->has_keys);
-    assert(purge->err == OK);
-    assert(purge->kept_by == NULL);
+    assert(pass->has_keys);
+    assert(pass->err == OK);
+    assert(pass->kept_by == NULL);
+
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    assert_in_tests(oldest > purge->last_old_log);
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (purge->slots[i].part != NULL)
-            assert_in_tests(node->groups[i].base.index >= purge->slots[i].part->target);
+    assert_in_tests(oldest > pass->last_old_log);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct purge_part *part = node->purge->slots[i].parts[pass->kind];
+        if (part != NULL)
+            assert_in_tests(node->groups[i].base.index >= part->target);
+    }
 }
 
 /* Adds the new purged indexes of the pass's slots to the next disk job, with a sync. */
-static void start_save(struct node *node)
+static void start_save(struct node *node, struct pass *pass)
 {
-    struct purge *purge = node->purge;
-    assert_files_are_clean(node);
+    assert_files_are_clean(node, pass);
     FAILPOINT("purge.save");
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (purge->slots[i].part != NULL)
-            purged_index_save(&node->groups[i], purge->slots[i].part->target, purge->clean_ms);
-    disk_add_task(node, NODE_DISK_WRITE, &purge->save);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct purge_part *part = node->purge->slots[i].parts[pass->kind];
+        if (part != NULL)
+            purged_index_save(&node->groups[i], part, pass->clean_ms);
+    }
+
+    disk_add_task(node, NODE_DISK_WRITE, &pass->save);
     disk_want_sync(node);
-    enter(node, PASS_SAVING, NULL);
+    enter(node, pass, PASS_SAVING, NULL);
 }
 
 /* Does nothing: start_save has already added the purged indexes to the disk job. The task exists so that save_done runs
@@ -365,38 +452,63 @@ static enum err save_run(struct disk_task *task, struct store_batch *batch, stru
     return OK;
 }
 
+static void end_part(const struct pass *pass, const struct group *group)
+{
+    struct purge_slot *slot = purge_slot_of(group);
+    const struct purge_part *part = slot->parts[pass->kind];
+    purged_index_saved(&slot->purged, part);
+
+    if (part->scope == PURGE_ERASURES) {
+        slot->due.is_urgent = slot->due.is_read = false;
+        return;
+    }
+
+    /* An install that has begun meanwhile can bring deletes of any age. */
+    slot->due = (struct purge_due){.clear_ms = replica_is_complete(group) ? pass->target_ms : 0};
+    purge_counts_drop(&slot->counts, part);
+    slot->parts[PASS_ROUTINE] = NULL; /* if an urgent pass has done its work */
+}
+
 /* Called when the purged indexes are durable. The slots now count as purged, and the pass ends. */
 static void save_done(struct disk_task *task)
 {
-    struct purge *purge = CONTAINER_OF(task, struct purge, save);
-    struct node *node = purge->rewrite.node;
-    uint32_t slots = 0;
-    assert(purge->state == PASS_SAVING);
+    struct pass *pass = CONTAINER_OF(task, struct pass, save);
+    struct node *node = pass->rewrite.node;
+    assert(pass->state == PASS_SAVING);
     FAILPOINT("purge.saved");
-    for (struct purge_slot *slot = purge->slots; slot < purge->slots + node->groups_count; slot++) {
-        if (slot->part == NULL)
-            continue;
-        /* The pass has skipped the deletes up to part->purged. A slot that loses its rows leaves the pass. */
-        assert(slot->purged.index == slot->part->purged);
-        assert((slot->purged.state == PURGED_DROPPED) == slot->part->is_dropped);
-        slot->purged.state = PURGED_CURRENT;
-        slot->purged.index = slot->part->target;
-        slot->due = (struct purge_due){0};
-        purge_counts_end_pass(&slot->counts, true);
-        slots++;
+
+    uint32_t slots = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        if (node->purge->slots[i].parts[pass->kind] != NULL) {
+            end_part(pass, &node->groups[i]);
+            slots++;
+        }
     }
+
     STAT_ADD(node, purges_total, 1);
-    log_info("node", "deleted messages purged from all files", "slots=%" PRIu32 " ms=%" PRIu64, slots,
-             node->now_ms - purge->began_ms);
-    end_pass(node);
+    log_info("node", "deleted messages purged from all files", "kind=%s slots=%" PRIu32 " ms=%" PRIu64,
+             pass->kind == PASS_URGENT ? "erasure" : "routine", slots, node->now_ms - pass->began_ms);
+    end_pass(node, pass);
 }
 
 /* ---- entry points ----------------------------------------------------------------------------- */
 
 void purge_tick(struct node *node)
 {
-    if (!node->is_failed && !node->was_drained && states[node->purge->state].tick != NULL)
-        states[node->purge->state].tick(node);
+    struct purge *purge = node->purge;
+    if (node->is_failed || node->was_drained)
+        return;
+
+    if (node->now_ms >= purge->scanned_ms + NODE_SECOND_MS)
+        scan_slots(node);
+    if (node->is_failed)
+        return;
+
+    struct pass *pass = &purge->passes[is_working(&purge->passes[PASS_URGENT]) ? PASS_URGENT : PASS_ROUTINE];
+    if (!is_working(pass))
+        take_turns(node);
+    else if (states[pass->state].tick != NULL)
+        states[pass->state].tick(node, pass);
 }
 
 struct purge_slot *purge_slot_of(const struct group *group)
@@ -404,17 +516,24 @@ struct purge_slot *purge_slot_of(const struct group *group)
     return &group->node->purge->slots[group->slot];
 }
 
-bool purge_is_saving(const struct node *node)
+bool purge_is_saving(const struct node *node, enum pass_kind kind)
 {
-    return node->purge->state == PASS_SAVING;
+    return node->purge->passes[kind].state == PASS_SAVING;
 }
 
 const char *purge_blocked_by(const struct group *group)
 {
-    const struct purge *purge = group->node->purge;
     if (!has_unpurged_bytes(purge_slot_of(group)))
         return NULL;
-    return purge->postponed_by != NULL ? purge->postponed_by : purge->blocked_by;
+
+    /* A pass that is held up also holds up the other, or would meet the same obstacle. */
+    for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
+        const struct pass *pass = &group->node->purge->passes[kind];
+        const char *cause = pass->postponed_by != NULL ? pass->postponed_by : pass->blocked_by;
+        if (cause != NULL)
+            return cause;
+    }
+    return NULL;
 }
 
 /* Work is cancelled only when the node stops. The pass stays in its state, and purge_free frees its memory. */
@@ -432,17 +551,23 @@ struct purge *purge_new(uint32_t slots)
 {
     struct purge *purge = alloc_zero(sizeof(*purge));
     purge->slots = alloc_array(slots, sizeof(*purge->slots));
-    purge->parts = alloc_array(slots, sizeof(*purge->parts));
-    purge->rewrite = (struct node_background_job){
-        .lane = NODE_BACKGROUND_COMPACTION, .run = rewrite_run, .done = rewrite_done, .forget = rewrite_forget};
-    purge->save = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
+    for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
+        struct pass *pass = &purge->passes[kind];
+        pass->kind = kind;
+        pass->parts = alloc_array(slots, sizeof(*pass->parts));
+        pass->rewrite = (struct node_background_job){
+            .lane = NODE_BACKGROUND_COMPACTION, .run = rewrite_run, .done = rewrite_done, .forget = rewrite_forget};
+        pass->save = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
+    }
     return purge;
 }
 
 void purge_free(struct purge *purge)
 {
-    store_purge_done(&purge->files);
-    free(purge->parts);
+    for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
+        store_purge_done(&purge->passes[kind].files);
+        free(purge->passes[kind].parts);
+    }
     free(purge->slots);
     free(purge);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the deletes that are not purged yet, for the metrics only. New deletes are counted when they are applied.
- * Deletes that were applied before the counting began are read from the delete log, a few at a time. */
+ * Deletes that were applied before the counting began are read from the delete log, a few at a time. A delete
+ * counts until the slot's purged index passes it, even if an erasure has removed its bytes before. */
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
 
@@ -17,7 +18,7 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
     purge_reread(group);
     if (!counts->is_counting)
         return;
-    add(&counts->left, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
+    add(&counts->later, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
     /* Record the delete's time now, not at the next scan, so that the metric unpurged_since_s agrees with the
      * counts. */
     purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms);
@@ -44,30 +45,26 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
     if (err == OK) {
         assert(sum.count <= *max);
-        add(&counts->left, (struct purge_count){sum.count, sum.messages, 0});
-        counts->has_old |= sum.messages > 0;
+        add(&counts->old, (struct purge_count){sum.count, sum.messages, 0});
         counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
         *max -= sum.count;
     }
     return err;
 }
 
-void purge_counts_begin_pass(struct purge_counts *counts)
+void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    assert(counts->taken.deletes == 0); /* the last pass has ended */
-    counts->taken = counts->left;
-    counts->left = (struct purge_count){0};
-}
-
-void purge_counts_end_pass(struct purge_counts *counts, bool is_purged)
-{
-    if (is_purged) {
-        counts->counted = counts->old_end;
-        counts->has_old = false;
-    } else {
-        add(&counts->left, counts->taken);
+    if (!counts->is_counting || counts->old_end > part->target) { /* the counting has begun after the pass: repeat it */
+        *counts = (struct purge_counts){0};
+        return;
     }
-    counts->taken = (struct purge_count){0};
+
+    assert(part->counts.deletes <= counts->later.deletes);
+    counts->later.deletes -= part->counts.deletes;
+    counts->later.messages -= part->counts.messages;
+    counts->later.bytes -= part->counts.bytes;
+    counts->old = (struct purge_count){0};
+    counts->counted = counts->old_end;
 }
 
 void purge_get_metrics(const struct node *node, struct node_metrics *ret)
@@ -78,11 +75,11 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
         uint64_t since_s = slot->due.since_ms / 1000;
-        add(&sum, slot->counts.taken);
-        add(&sum, slot->counts.left);
+        add(&sum, slot->counts.old);
+        add(&sum, slot->counts.later);
         is_loaded &= slot->purged.state != PURGED_UNREAD;
         is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted >= slot->counts.old_end;
-        has_old |= slot->counts.has_old;
+        has_old |= slot->counts.old.messages > 0;
         purge_offer_overdue(&node->groups[i], ret);
         if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))
             ret->unpurged_since_s = since_s;

@@ -3,8 +3,8 @@
  *
  * A slot has something to purge if its delete log or its purge marker has a higher log index than the one up to
  * which the slot is purged. The marker (store_put_purge_marker) records bytes that belong to no delete, such as a
- * payload that was logged but never stored. The purge is due after half of the option erasure.deadline, or at once
- * if a delete or a job has asked for that, or if the disk is nearly full.
+ * payload that was logged but never stored. A routine pass is due after half of the option erasure.deadline, or at once
+ * if the disk is nearly full. An urgent pass is due as soon as an erasure is applied.
  *
  * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
  * effect on it. */
@@ -28,6 +28,17 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
     due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS; /* a clock was wrong */
 }
 
+/* Reads the slot's state, and its first delete above both `purged` and the floor. A search below the floor would step over
+ * all removed records. */
+static enum err read_first(struct node *node, slot_id slot, raft_index purged, struct msg_slot_state *ret_state,
+                           struct msg_deletes_sum *ret_first)
+{
+    enum err err = msg_get_slot_state(node->msg, slot, ret_state, NULL);
+    if (err != OK)
+        return err;
+    return msg_sum_deletes(node->msg, slot, MAX(purged, ret_state->floor), UINT64_MAX, 1, ret_first, NULL);
+}
+
 /* Updates slot->due from the delete log: the time of the oldest unpurged delete, and whether a purge is urgent. */
 static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
@@ -36,18 +47,27 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     raft_index purged = slot->purged.index;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0};
-    enum err err = msg_get_slot_state(node->msg, group->slot, &state, NULL);
-    if (err == OK)
-        err = msg_sum_deletes(node->msg, group->slot, purged, UINT64_MAX, 1, &first, NULL);
+    enum err err = read_first(node, group->slot, purged, &state, &first);
     if (err != OK)
         return err;
-    slot->due.is_read = true;
-    slot->due.is_urgent = state.erase > purged;
-    slot->due.is_undated |= state.floor > purged; /* the oldest records are gone */
+
+    struct purge_due *due = &slot->due;
+    due->is_read = true;
+    due->is_urgent = state.erase > slot->purged.erased;
+
+    /* A busy slot drops its oldest records long before their purge is due. Only a node that has not seen them come
+     * knows nothing of their age. */
+    if (state.floor <= purged)
+        due->clear_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
+    else if (due->clear_ms != 0)
+        purge_due_add(node, due, due->clear_ms);
+    else
+        due->is_undated = true;
+
     if (first.count > 0)
-        purge_due_add(node, &slot->due, first.oldest_ms);
+        purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged || state.floor > purged)
-        purge_due_add(node, &slot->due, node_time_ms(node));
+        purge_due_add(node, due, node_time_ms(node));
     return OK;
 }
 
@@ -85,8 +105,7 @@ static void read_marker_ahead(struct node *node, slot_id slot, uint64_t purged)
 /* Prefetches the rows that read_deletes and read_marker need. */
 static void read_all_ahead(struct node *node, slot_id slot, uint64_t purged)
 {
-    if (msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL) == OK &&
-        msg_sum_deletes(node->msg, slot, purged, UINT64_MAX, 1, &(struct msg_deletes_sum){0}, NULL) == OK)
+    if (read_first(node, slot, purged, &(struct msg_slot_state){0}, &(struct msg_deletes_sum){0}) == OK)
         read_marker_ahead(node, slot, purged);
 }
 
@@ -118,18 +137,27 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     return err == OK ? read_marker(group, slot) : err;
 }
 
-/* Whether the slot should be purged now; the first comment of this file has the rules. The rows of a removed
- * replica, and deletes of unknown age, are due after a short delay, which lets one run of the
- * purge cover many slots. */
-bool purge_is_due(const struct node *node, const struct purge_slot *slot)
+/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself. A job
+ * stays until it is purged, and so do all later delete records. So the pass comes earlier if these are to go earlier. */
+static uint64_t routine_age_ms(const struct node *node)
+{
+    return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
+}
+
+/* The first comment of this file has the rules. The rows of a removed replica, and deletes of unknown age, are due after
+ * a short delay, which lets one pass cover many slots. */
+bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind)
 {
     const struct purge_due *due = &slot->due;
-    uint64_t age_ms = node->options.erase_deadline_ms / 2;
-    if (slot->purged.state == PURGED_DROPPED && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS)
-        return true;
+    if (kind == PASS_URGENT) {
+        bool is_dropped = slot->purged.state == PURGED_DROPPED;
+        return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
+    }
+
+    uint64_t age_ms = routine_age_ms(node);
     if (due->since_ms == 0)
         return false;
-    if (due->is_urgent || space_is_low(node))
+    if (space_is_low(node))
         return true;
     if (due->since_ms < node_ago_ms(node, age_ms))
         return true;

@@ -1,20 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the key ranges that the purge of a slot must rewrite (purge.c), so that the cost of a purge depends on how
- * much was deleted, and not on the size of the slot. */
-#include "node/erasure/erasure.h"
-#include "node/state/node_state.h"
+ * much was deleted, and not on the size of the slot. It takes the first of these that is certain to be enough:
+ *
+ *   1. for erasures: the pending deletes of their channels (erased_channels.c)
+ *   2. the pending deletes of all channels
+ *   3. all rows of the slot
+ *
+ * A delete is *pending* if it is above the slot's purged index. The node applies entries while these functions read. So
+ * whatever says that records may be missing is read after the records. Thread: any. */
+#include "node/erasure/purge_state.h"
 #include "store/jobs.h"
 
-/* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */
-enum { RECORD_RANGES_MAX = 16 };
+enum {
+    /* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */
+    RECORD_RANGES_MAX = 16,
+    /* If the pending deletes of an erased channel have more ranges than this, the whole channel is searched. */
+    CHANNEL_RANGES_MAX = 256
+};
 
-/* Adds to `files`, the list of key ranges to purge, those of the deletes with a log index in (part->purged,
- * part->target]. Returns false if the whole slot must be purged instead: there are `max` ranges or more, a record's
- * channel was forgotten so that its keys are unknown, or the delete log cannot be read. */
-static bool add_deletes(struct store *store, const struct purge_part *part, uint32_t max, struct store_purge *files)
+/* Adds to `files`, the list of key ranges to purge, those of the pending deletes of a channel, or with NULL of all
+ * channels. Returns false if these are not all: there are `max` ranges or more, a record's channel was forgotten so that
+ * its keys are unknown, or the delete log cannot be read. */
+static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
+                        struct store_purge *files)
 {
     uint32_t limit = files->ranges_count + max;
-    struct store_iter *iter = store_iter_delete_log(store, NULL, part->slot, NULL, part->purged + 1, part->target);
+    struct store_iter *iter =
+        store_iter_delete_log(store, NULL, part->slot, channel, part->before.index + 1, part->target);
     bool is_named = true;
     while (is_named && files->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -29,48 +41,110 @@ static bool add_deletes(struct store *store, const struct purge_part *part, uint
     return store_iter_done(iter) == OK && is_named && files->ranges_count < limit;
 }
 
-/* Whether the slot has a purge marker of this kind that is newer than its last purge (part->purged). Also true if
- * the marker cannot be read. */
-static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind)
+/* Whether the slot has a purge marker of this kind above the log index `purged`. Also true if the marker cannot be read. */
+static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind, raft_index purged)
 {
     struct row_purge_marker marker;
-    return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > part->purged;
+    return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > purged;
 }
 
-/* Adds the key ranges of the part's delete records and ended jobs. Returns false if these may not cover all deleted
- * bytes, or if a row cannot be read (the node loop reports the damage). */
-static bool add_recorded(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
-                         struct store_purge *files)
+/* Whether each pending delete still has its record. */
+static bool has_all_records(struct msg *msg, const struct purge_part *part)
 {
-    /* No record names the rows of a dropped replica. */
-    if (part->is_dropped)
-        return false;
-    if (!add_deletes(store, part, max, files))
-        return false;
-    if (store_purge_add_jobs(store, files, part->slot, part->purged) != OK)
-        return false;
-
-    /* Records up to the floor may be gone. The floor and the marker are read after the records, because the node may
-     * remove records while this function runs. */
     struct msg_slot_state state;
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
-    if (state.floor > part->purged)
-        return false;
-
-    /* A full install removes all rows, without a record. */
-    return !is_marked(store, part, STORE_SLOT_REPLACED);
+    return state.floor <= part->before.index;
 }
 
-void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
+/* Whether the files may have rows that no record and no job tells of: those of a dropped replica, or those that a full
+ * install has removed. */
+static bool has_unrecorded_rows(struct store *store, const struct purge_part *part)
+{
+    return part->before.state == PURGED_DROPPED || is_marked(store, part, STORE_SLOT_REPLACED, part->before.index);
+}
+
+/* Adds the old rows that have names. Nothing says whose these are, so every pass takes them all. Returns false if a row
+ * cannot be read (the node loop reports the damage). */
+static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *files)
+{
+    raft_index erased = part->before.erased;
+    if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED, erased))
+        store_purge_add_names(files, part->slot);
+    if (is_marked(store, part, STORE_SLOT_VALUES_REPLACED, erased))
+        store_purge_add_family(files, part->slot, STORE_SLOTS);
+    return store_purge_add_jobs(store, files, part->slot, erased) == OK;
+}
+
+/* ---- the channels of erasures ----------------------------------------------------------------- */
+
+/* Whether a purge of these channels may leave anything pending. The answer decides only what the pass costs. */
+static bool has_other_deletes(struct store *store, struct msg *msg, const struct purge_part *part,
+                              const struct erased_channels *channels)
+{
+    if (!has_all_records(msg, part) || is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
+        return true;
+
+    struct store_iter *iter =
+        store_iter_delete_log(store, NULL, part->slot, NULL, part->before.index + 1, part->target);
+    bool has_other = false;
+    while (!has_other && store_iter_next(iter))
+        has_other = !erased_channels_has(channels, store_iter_delete_record(iter)->channel);
+    return store_iter_done(iter) != OK || has_other;
+}
+
+/* Adds the pending deletes of these channels. A channel whose records may be incomplete is searched whole. */
+static void add_channels(struct store *store, struct msg *msg, const struct purge_part *part,
+                         const struct erased_channels *channels, uint32_t max, struct store_purge *files)
+{
+    const struct range all_seqs = {1, UINT64_MAX};
+    uint32_t max_of_each = MIN(max / MAX(channels->count, 1), (uint32_t)CHANNEL_RANGES_MAX);
+    for (uint32_t i = 0; i < channels->count; i++)
+        if (!add_deletes(store, part, &channels->items[i], max_of_each, files))
+            store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
+
+    if (!has_all_records(msg, part))
+        for (uint32_t i = 0; i < channels->count; i++)
+            store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
+}
+
+/* Returns false if the part must take all deletes, or can do so at no cost. */
+static bool add_erasures(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
+                         struct store_purge *files)
+{
+    struct erased_channels channels;
+    bool is_enough =
+        erased_channels_find(store, part, max, &channels) && has_other_deletes(store, msg, part, &channels);
+    if (is_enough)
+        add_channels(store, msg, part, &channels, max, files);
+    erased_channels_done(&channels);
+
+    return is_enough && erased_channels_are_complete(msg, part);
+}
+
+/* ---- all channels ----------------------------------------------------------------------------- */
+
+/* Returns false if the ranges may not cover all deleted bytes. */
+static bool add_all_deletes(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
+                            struct store_purge *files)
+{
+    if (is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
+        store_purge_add_family(files, part->slot, STORE_DEDUP);
+    return add_deletes(store, part, NULL, max, files) && has_all_records(msg, part);
+}
+
+void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *files)
 {
-    if (!add_recorded(store, msg, part, max, files)) {
+    bool is_enough = add_names(store, part, files);
+
+    if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, files))
+        part->scope = PURGE_ALL;
+    if (part->scope == PURGE_ALL)
+        is_enough &= add_all_deletes(store, msg, part, max, files);
+
+    if (!is_enough || has_unrecorded_rows(store, part)) {
+        part->scope = PURGE_ALL;
         store_purge_add_slot(files, part->slot);
-        return;
     }
-    if (is_marked(store, part, STORE_SLOT_EXPIRED))
-        store_purge_add_family(files, part->slot, STORE_DEDUP);
-    if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED))
-        store_purge_add_names(files, part->slot);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The purge state of one slot, shared by the files purge*.c. erasure.h says what each file does. A *pass* is one run
- * of the purge, over one or more slots. A slot's *purged index* is the log index up to which it is purged. Thread: loop. */
+/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. A *pass* is one run
+ * of the purge, over one or more slots. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -15,18 +15,22 @@ enum purged_index_state {
     PURGED_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the state CURRENT again */
 };
 
-/* How far the slot is purged (purged_index.c). */
+/* How far the slot is purged (purged_index.c). Both indexes are 0 in the state DROPPED. */
 struct purged_index {
     enum purged_index_state state;
-    raft_index index;    /* the deletes up to this log index are purged; DROPPED: 0 */
+    raft_index index;    /* the *purged index*: all deletes up to this log index are purged */
+    raft_index erased;   /* the *erased index*: the erasures up to this one are. It is at least `index` */
     uint64_t dropped_ms; /* DROPPED: the monotonic time since which this process knows the state */
 };
 
 /* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. The flags are independent of each other. */
 struct purge_due {
-    uint64_t since_ms;  /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
-    uint64_t known_ms;  /* monotonic time at which this process first set since_ms */
-    bool is_urgent;     /* a delete or a job has asked for an immediate purge */
+    uint64_t since_ms; /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
+    uint64_t known_ms; /* monotonic time at which this process first set since_ms */
+    /* A cluster time before which this node has applied none of the deletes that are not purged; 0: unknown. It dates the
+     * deletes whose records are gone. */
+    uint64_t clear_ms;
+    bool is_urgent;     /* an erasure is not purged */
     bool is_undated;    /* the oldest delete or marker may be much older than since_ms */
     bool is_read;       /* the delete log was read, and no delete was applied since */
     raft_index read_at; /* the applied index when the purge marker was last read */
@@ -38,12 +42,23 @@ struct purge_count {
 
 /* The deletes of a slot that are not purged, for the metrics (purge_counts.c). */
 struct purge_counts {
-    struct purge_count taken, left; /* the deletes in the current pass, and all others */
-    bool is_counting;               /* false: all other fields are zero */
+    bool is_counting; /* false: all other fields are zero */
     /* "Old" deletes are those up to log index old_end, which were applied before the counting began. They are counted
-     * by reading their records, which is done up to log index `counted` so far. */
+     * by reading their records, which is done up to log index `counted` so far. The size of their messages is unknown. */
+    struct purge_count old, later;
     raft_index counted, old_end;
-    bool has_old; /* some old deletes are not purged, and the size of their messages is unknown */
+};
+
+/* An urgent pass purges the erasures, and the rows of dropped replicas. A routine pass purges all deletes. */
+enum pass_kind { PASS_URGENT, PASS_ROUTINE, PASS_KINDS };
+
+/* What a pass does for one slot: it purges the deletes of `scope` with a log index up to `target`. */
+struct purge_part {
+    slot_id slot;
+    struct purged_index before; /* when the pass began */
+    raft_index target;
+    enum purge_scope scope;    /* purge_add_keys can widen it, on a background thread */
+    struct purge_count counts; /* purge_counts.later when the pass began */
 };
 
 struct purge_slot {
@@ -56,19 +71,45 @@ struct purge_slot {
     /* The prefetches (disk/reads.h) of the rows that purge_due.c and purge_counts.c read. */
     struct reads_gate due_gate, counts_gate;
 
-    const struct purge_part *part; /* the slot's part in the current pass; NULL: the pass does not purge the slot */
-    raft_index log_to;             /* the current pass removes the Raft log up to this entry, even if `part` is NULL */
+    const struct purge_part *parts[PASS_KINDS]; /* the slot's part in each pass; NULL: that pass does not purge it */
+    raft_index log_to; /* a pass removes the Raft log up to this entry, even if the slot has no part in it */
 };
 
 /* ---- purge.c ---------------------------------------------------------------------------------- */
 struct purge_slot *purge_slot_of(const struct group *group); /* does not load the purged index */
-bool purge_is_saving(const struct node *node); /* whether the disk thread is writing the purged indexes of a pass */
+/* Whether the disk thread is writing the purged indexes of this pass. */
+bool purge_is_saving(const struct node *node, enum pass_kind kind);
+
+/* ---- purge_keys.c, erased_channels.c. Thread: any ---------------------------------------------- */
+/* Adds the key ranges of the part's deletes to `files`, the list of key ranges to purge. Adds the whole slot instead
+ * if there are about `max` ranges or more. Sets part->scope to PURGE_ALL if the ranges cover all deletes. */
+void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
+                    struct store_purge *files);
+
+/* The channels that the erasures of a part cover. */
+struct erased_channels {
+    struct channel *items; /* owned; their ids are in `arena` */
+    uint32_t count, capacity;
+    struct map *names; /* owned; for erased_channels_has */
+    struct arena arena;
+};
+/* Fills *ret, which the caller frees with erased_channels_done in any case. Returns false if the channels are not known
+ * for certain, or are more than `max`. */
+MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
+                                   struct erased_channels *ret);
+/* Whether the slot has kept all rows that tell of these channels and their deletes. Call it after the last read of such
+ * rows, because the node applies entries meanwhile. */
+MUST_USE bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part);
+bool erased_channels_has(const struct erased_channels *channels, struct channel channel);
+void erased_channels_done(struct erased_channels *channels);
 
 /* ---- purged_index.c --------------------------------------------------------------------------- */
 /* Returns the slot's purged index, and reads it from the store at the first call. */
 const struct purged_index *purged_index_load(struct group *group);
-/* Adds to the disk's batch that the slot was purged up to `index` at time_ms. */
-void purged_index_save(struct group *group, raft_index index, uint64_t time_ms);
+/* Adds to the disk's batch that the part was done at time_ms. */
+void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms);
+/* Raises the slot's indexes in memory. Call it when that batch is durable. */
+void purged_index_saved(struct purged_index *purged, const struct purge_part *part);
 /* Adds a marker with the current time to the disk's batch; see store_put_purge_marker. */
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
 
@@ -78,7 +119,8 @@ void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index 
 MUST_USE enum err purge_due_read(struct group *group, struct purge_slot *slot);
 /* Notes that a delete or a purge marker with the cluster time time_ms is not purged yet. */
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms);
-bool purge_is_due(const struct node *node, const struct purge_slot *slot);
+/* Whether the slot needs a pass of this kind now. */
+bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind);
 /* Reports the slot's pending purge to *ret, which keeps the most overdue work (health/overdue.h). */
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
@@ -86,9 +128,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 /* Counts some of the deletes that were applied before the counting began. Reads at most *max records, and subtracts
  * their number from *max. Errors: as purge_due_read */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max);
-/* Records that the pass which begins now covers the deletes counted so far. */
-void purge_counts_begin_pass(struct purge_counts *counts);
-/* Drops the counts of the pass's deletes if they are purged. Otherwise they count as pending again. */
-void purge_counts_end_pass(struct purge_counts *counts, bool is_purged);
+/* Drops the counts of the deletes that a part with the scope PURGE_ALL has purged. */
+void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part);
 
 #endif

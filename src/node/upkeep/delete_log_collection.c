@@ -253,15 +253,19 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     raft_status(group->raft, &status);
     struct bounds bounds;
     find_bounds(group, &status, &bounds);
-    raft_index by_age;
+    raft_index by_age = 0;
     err = find_front(node, group->slot, known_front(group), state.floor, &bounds.front);
     if (err == OK)
         err = pass_old(group, &bounds, ret, &by_age);
     if (err == OK)
         err = pass_excess(group, &bounds, state.above_floor_count, ret);
-    struct msg_unproven unproven;
+    if (force) {
+        ret->is_forced = true;
+        ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
+    }
+    raft_index unpurged_job = 0;
     if (err == OK)
-        err = msg_find_unproven(node->msg, group->slot, &unproven);
+        err = msg_find_unpurged_job(node->msg, group->slot, ret->requested_before, ret->requested_after, &unpurged_job);
     if (err == ERR_CORRUPT)
         damage_found(node, group->slot);
     else if (err != OK)
@@ -271,13 +275,9 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
     upkeep_of(group)->front.term = group->term;
     upkeep_of(group)->front.index = bounds.front;
-    if (force) {
-        ret->is_forced = true;
-        ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
-    }
-    ret->is_held_by_job = unproven.unpurged_job != 0 && unproven.unpurged_job <= ret->requested_after;
+    ret->is_held_by_job = unpurged_job != 0;
     if (ret->is_held_by_job)
-        ret->requested_after = MAX(unproven.unpurged_job - 1, ret->requested_before);
+        ret->requested_after = unpurged_job - 1;
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -349,7 +349,7 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t front)
     if (err == OK)
         err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
     if (err == OK)
-        err = msg_find_unproven(node->msg, slot, &(struct msg_unproven){0});
+        err = msg_find_unpurged_job(node->msg, slot, state.requested_floor, old_to, &(uint64_t){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 

@@ -474,8 +474,10 @@ uint32_t memdisk_count_old_names(struct memdisk *disk, uint32_t slot)
     mutex_lock(&disk->lock);
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
         const struct leftover *leftover = &disk->leftovers[i];
-        bool is_of_slot = ((uint32_t)leftover->key.data[0] << 8 | leftover->key.data[1]) == slot;
+        const uint8_t *at = leftover->key.data + (leftover->family == STORE_SLOTS); /* those keys begin with a kind */
+        bool is_of_slot = ((uint32_t)at[0] << 8 | at[1]) == slot;
         count += leftover->family == STORE_USERS && is_of_slot && !is_stored_again(disk, leftover->key);
+        count += leftover->family == STORE_SLOTS && is_of_slot;
     }
     mutex_unlock(&disk->lock);
     return count;

@@ -153,12 +153,29 @@ static bool leaves_name(const struct memdisk *disk, struct bytes key, struct byt
     return bytes_compare(key, key_bytes(&first)) >= 0 && bytes_compare(key, key_bytes(&end)) < 0;
 }
 
+/* Whether this write to the family `slots` replaces rules, holds, or the progress of an install. They can have names. */
+static bool leaves_value(const struct memdisk *disk, struct bytes key)
+{
+    const struct memtable_node *node = memtable_find(&disk->tables[STORE_SLOTS], key);
+    if (node == NULL || !bytes_is_equal(memtable_key(node), key) || memtable_visible(node, disk->seq) == NULL)
+        return false;
+
+    struct store_key rules, sink;
+    uint32_t slot = key.len < 3 ? 0 : (uint32_t)key.data[1] << 8 | key.data[2];
+    key_slot_value(&rules, slot, STORE_SLOT_RULES);
+    key_slot_value(&sink, slot, STORE_SLOT_SINK);
+    return bytes_is_equal(key, key_bytes(&rules)) || bytes_is_equal(key, key_bytes(&sink));
+}
+
 static void write_row(struct memdisk *disk, struct memtable *table, struct bytes key, struct bytes value,
                       bool is_delete)
 {
     uint64_t old = table == &disk->tables[STORE_MESSAGES] ? memdisk_message_version(disk, key) : 0;
     bool has_name = table == &disk->tables[STORE_USERS] && leaves_name(disk, key, value, is_delete);
+    bool has_value = table == &disk->tables[STORE_SLOTS] && leaves_value(disk, key);
     note_change(disk, table, memtable_put(table, key, ++disk->seq, value, is_delete));
+    if (has_value)
+        note_leftover(disk, STORE_SLOTS, key, 0);
     if (old != 0)
         note_leftover(disk, STORE_MESSAGES, key, old);
     if (has_name)
@@ -581,39 +598,64 @@ static enum err memory_compact(struct engine *engine, enum store_family family, 
     return err == OK ? memory_flush(engine, true, why) : err;
 }
 
+static bool is_in_range(const struct leftover *leftover, const struct store_purge_range *range)
+{
+    struct buf key = BUF_INIT;
+    buf_put_u8(&key, (uint8_t)leftover->family);
+    buf_append_bytes(&key, leftover->key);
+    bool ret = bytes_compare(buf_bytes(&key), range->start) >= 0 && bytes_compare(buf_bytes(&key), range->end) < 0;
+    buf_done(&key);
+    return ret;
+}
+
+/* Forgets the leftovers of a range that were removed up to the row `seq`. Returns whether there were any. */
+static bool clean_range(struct memdisk *disk, const struct store_purge_range *range, uint64_t seq)
+{
+    uint32_t kept = 0, count = disk->leftovers_count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct leftover *leftover = &disk->leftovers[i];
+        if (leftover->seq > seq || !is_in_range(leftover, range))
+            disk->leftovers[kept++] = *leftover;
+        else
+            free((void *)leftover->key.data);
+    }
+    disk->leftovers_count = kept;
+    return kept < count;
+}
+
+enum { PURGE_STEPS_MAX = 100 };
+
+/* Returns what store_purge reports. A purge that takes steps pauses after each range that it rewrites, or after several if
+ * it has many. All steps remove only what was there at the first call, which is the least that store_purge promises. */
+static const char *clean_ranges(struct memdisk *disk, struct store_purge *purge)
+{
+    struct list *first = list_first(&disk->pins);
+    if (first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->change)
+        return "snapshot";
+
+    memdisk_mark_flushed(disk);
+    for (uint32_t rewritten = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
+        if (purge->takes_steps && rewritten > purge->ranges_count / PURGE_STEPS_MAX)
+            return STORE_PURGE_PAUSED;
+        rewritten += clean_range(disk, &purge->ranges[purge->clean_count], purge->change);
+    }
+    purge->is_rewritten = true;
+    return NULL;
+}
+
 static enum err memory_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     enum err err = begin_rewrite(engine, why);
     if (err != OK)
         return err;
+
     mutex_lock(&disk->lock);
     bool is_damaged = disk->bad.is_there && disk->bad.is_known;
-    if (!purge->is_rewritten)
+    if (!purge->is_planned)
         purge->change = disk->seq;
-    purge->is_rewritten = true;
-    struct list *first = list_first(&disk->pins);
-    bool is_seen = first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->change;
-    if (!is_damaged && !is_seen)
-        memdisk_mark_flushed(disk);
-    *ret_kept = is_seen ? "snapshot" : NULL;
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < disk->leftovers_count; i++) {
-        struct leftover *leftover = &disk->leftovers[i];
-        struct buf key = BUF_INIT;
-        bool is_in_range = false;
-        buf_put_u8(&key, (uint8_t)leftover->family);
-        buf_append_bytes(&key, leftover->key);
-        for (uint32_t r = 0; r < purge->ranges_count; r++)
-            is_in_range |= bytes_compare(buf_bytes(&key), purge->ranges[r].start) >= 0 &&
-                           bytes_compare(buf_bytes(&key), purge->ranges[r].end) < 0;
-        buf_done(&key);
-        if (is_damaged || is_seen || leftover->seq > purge->change || !is_in_range)
-            disk->leftovers[kept++] = *leftover;
-        else
-            free((void *)leftover->key.data);
-    }
-    disk->leftovers_count = kept;
+    purge->is_planned = true;
+    *ret_kept = is_damaged ? NULL : clean_ranges(disk, purge);
     mutex_unlock(&disk->lock);
     return is_damaged ? why_set(why, ERR_CORRUPT, "a table of messages is damaged") : OK;
 }

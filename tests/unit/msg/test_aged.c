@@ -331,7 +331,8 @@ START_TEST(no_read_of_the_delete_log_passes_the_removed_records)
 
         struct msg_unproven unproven;
         ck_assert_int_eq(msg_find_unproven(rig.msg, slot, &unproven), OK);
-        ck_assert_uint_eq(unproven.unpurged, floor + 1);
+        ck_assert_uint_eq(unproven.unapplied, floor + 1);
+        ck_assert_uint_eq(unproven.unpurged, 1); /* the removed records have no proof */
         assert_cheap("the search for unproven deletes");
         finish();
     }

@@ -44,7 +44,8 @@ static void step(uint32_t slot, enum delete_job_step what, int number)
 
 static void prove(uint32_t slot, uint64_t applied, uint64_t purged)
 {
-    msg_result_free(rig_apply(&rig, slot, &(struct command){.kind = COMMAND_PROOF, .proof = {applied, purged}}));
+    msg_result_free(
+        rig_apply(&rig, slot, &(struct command){.kind = COMMAND_PROOF, .proof = {applied, purged, purged}}));
 }
 
 /* Counts the jobs on all pages of a list, and checks that they descend. */

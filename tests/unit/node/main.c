@@ -20,7 +20,8 @@ Suite *suite_tune(void);
 Suite *suite_attest(void);
 Suite *suite_real(void);
 Suite *suite_delete_job(void);
+Suite *suite_erasure(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
           suite_retention, suite_place, suite_member, suite_member_requests, suite_time, suite_last_backup, suite_space,
-          suite_query, suite_tune, suite_attest, suite_real, suite_delete_job)
+          suite_query, suite_tune, suite_attest, suite_real, suite_delete_job, suite_erasure)

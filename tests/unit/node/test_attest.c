@@ -437,9 +437,9 @@ START_TEST(a_first_copy_that_begins_again_leaves_no_erased_user)
     test_start(rig.world, receiver);
     ck_assert(knows_u1(&rig, receiver));
     struct group *group = &world_node(rig.world, receiver)->groups[0];
-    for (int i = 0; i < 600 && purge_get(group) < ended; i++)
+    for (int i = 0; i < 600 && purge_get(group, PURGE_ERASURES) < ended; i++)
         world_run(rig.world, 1000);
-    ck_assert_uint_ge(purge_get(group), ended);
+    ck_assert_uint_ge(purge_get(group, PURGE_ERASURES), ended);
     ck_assert(!knows_u1(&rig, receiver));
     ck_assert_uint_eq(test_state(rig.world, receiver).floor, 0); /* a floor would make it purge the whole slot */
     ck_assert_uint_eq(memdisk_count_old_names(rig.world->machines[receiver].disk, 0), 0);
@@ -486,7 +486,7 @@ START_TEST(a_former_replica_counts_for_deletes_until_it_has_purged)
     ck_assert_uint_eq(status_of(&rig, stays, index, stranger).node, 0);
     struct node_admin_item item = status_of(&rig, stays, index, former);
     ck_assert_str_eq(item.skipped_reason, NODE_FORMER_REPLICA);
-    ck_assert(item.applied >= index && item.purged < index);
+    ck_assert(item.applied >= index && item.purged[PURGE_ERASURES] < index);
 
     world_crash(rig.world, former, MEMDISK_KEEP_ALL);
     ck_assert(status_of(&rig, stays, index, former).is_silent);

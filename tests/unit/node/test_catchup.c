@@ -357,7 +357,7 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     world_stop(world, peer);
     ck_assert_int_eq(machine_open_store(machine, false, NULL), OK);
     struct store_batch *batch = store_batch_new(machine->store);
-    store_put_purged(batch, 0, (struct row_purge_marker){LATER_INDEX, 1});
+    store_put_purged(batch, 0, STORE_SLOT_PURGED, (struct row_purge_marker){LATER_INDEX, 1});
     ck_assert_int_eq(store_write(machine->store, batch, true, NULL), OK);
     store_batch_free(batch);
     store_close(machine->store);
@@ -371,7 +371,7 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     expect_equal(world);
     call = order(world, leader, NODE_CALL_REPLICAS, 0, false, 1000);
     for (uint32_t i = 0; i < call.call.admin->items_count; i++)
-        ck_assert_uint_lt(call.call.admin->items[i].purged, LATER_INDEX);
+        ck_assert_uint_lt(call.call.admin->items[i].purged[PURGE_ERASURES], LATER_INDEX);
     test_call_done(&call);
     world_free(world);
 }

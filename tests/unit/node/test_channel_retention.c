@@ -540,7 +540,7 @@ START_TEST(the_loop_does_not_pass_removed_delete_records)
 }
 END_TEST
 
-/* Only a purge is worth a line. */
+/* Dropped records do not make a purge come early either. */
 START_TEST(retention_with_a_full_delete_log_is_not_logged)
 {
     enum { NODES = 3, ROUNDS = 30, CHANNELS = 20 };
@@ -561,12 +561,8 @@ START_TEST(retention_with_a_full_delete_log_is_not_logged)
     ck_assert_uint_eq(test_state(world, leader).delete_log_count, KEPT_RECORDS);
 
     char line[1024];
-    uint32_t purges = 0;
     rewind(file);
-    for (; fgets(line, sizeof(line), file) != NULL; purges++)
-        ck_assert_msg(strstr(line, "deleted messages purged from all files") != NULL, "%s", line);
-    ck_assert_uint_gt(purges, 0);
-    ck_assert_uint_le(purges, NODES * ROUNDS * 10000 / MINUTE_MS);
+    ck_assert_msg(fgets(line, sizeof(line), file) == NULL, "%s", line);
     ck_assert_int_eq(fclose(file), 0);
     world_free(world);
 }

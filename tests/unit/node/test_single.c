@@ -330,7 +330,7 @@ START_TEST(the_loop_does_not_wait_for_tables)
     test_start(world, 1);
     machine_slow_reads(machine, 0, UINT32_MAX);
     world_run(world, 10000);
-    ck_assert_uint_le(memdisk_bypassed(machine->disk), 1); /* how far the slot is purged, once */
+    ck_assert_uint_le(memdisk_bypassed(machine->disk), 2); /* the purged and the erased index, once */
     world_run(world, options.node.erase_deadline_ms);      /* the status reads more after a purge */
     assert_loop_reads_nothing(world, NODE_CALL_SLOT);
     assert_loop_reads_nothing(world, NODE_CALL_REPLICAS);

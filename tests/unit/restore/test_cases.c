@@ -775,7 +775,8 @@ static void erase_user(unsigned number)
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         (void)past_apply(past, slot, (struct command){COMMAND_DELETE_JOB, .delete_job = job});
         uint64_t index = past->logs[slot].last.index;
-        (void)past_apply(past, slot, (struct command){COMMAND_PROOF, .proof = {.applied = index, .purged = index}});
+        (void)past_apply(
+            past, slot, (struct command){COMMAND_PROOF, .proof = {.applied = index, .erased = index, .purged = index}});
     }
     job.step = DELETE_JOB_SPREAD;
     (void)past_apply(past, 0, (struct command){COMMAND_DELETE_JOB, .delete_job = job});

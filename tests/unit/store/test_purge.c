@@ -326,6 +326,68 @@ START_TEST(names_in_keys_are_in_no_file)
 }
 END_TEST
 
+/* A lifted hold, or the progress of an install, can have the name of a channel of any slot. */
+START_TEST(a_purge_of_a_slot_removes_its_former_values)
+{
+    struct fixture f;
+    struct planted names;
+    struct rng rng = rng_of(1);
+    fixture_open(&f, ON_ROCKS);
+    for (int m = 0; m < MESSAGES; m++)
+        for (int i = 0; i < PAYLOAD_BYTES; i++)
+            names.payloads[m][i] = (uint8_t)rng_next(&rng);
+
+    store_put_slot_value(f.batch, 3, STORE_SLOT_SINK, bytes_of(names.payloads[0], PAYLOAD_BYTES));
+    store_put_slot_value(f.batch, 5, STORE_SLOT_RULES, bytes_of(names.payloads[1], PAYLOAD_BYTES));
+    fixture_write(&f, true);
+    assert_ok(store_flush(f.store, &f.why));
+    store_put_slot_value(f.batch, 3, STORE_SLOT_SINK, BYTES_NONE);
+    store_put_slot_value(f.batch, 5, STORE_SLOT_RULES, bytes_of_string("later"));
+    fixture_write(&f, true);
+    ck_assert_int_eq(count_left(&f, &names), 2);
+
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(count_left(&f, &names), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The two slots are far enough apart to be two ranges. */
+START_TEST(another_purge_can_run_in_the_pause_of_a_purge)
+{
+    struct fixture f;
+    struct planted first, second, urgent;
+    struct rng rng = rng_of(1);
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &first, 0);
+    plant(&f, &urgent, 3);
+    plant(&f, &second, 7);
+    write_noise(&f, &rng, 8192);
+    assert_ok(store_flush(f.store, &f.why));
+
+    remove_all(&f, 0);
+    remove_all(&f, 7);
+    struct store_purge routine = {.takes_steps = true}, other = {0};
+    store_purge_add_family(&routine, 0, STORE_MESSAGES);
+    store_purge_add_family(&routine, 7, STORE_MESSAGES);
+    ck_assert_str_eq(purge(&f, &routine), STORE_PURGE_PAUSED);
+
+    remove_all(&f, 3);
+    store_purge_add_family(&other, 3, STORE_MESSAGES);
+    ck_assert_str_eq(purge(&f, &other), "nothing");
+    ck_assert_int_eq(count_left(&f, &urgent), 0);
+
+    ck_assert_str_eq(purge(&f, &routine), "nothing");
+    ck_assert_int_eq(count_left(&f, &first) + count_left(&f, &second), 0);
+    store_purge_done(&routine);
+    store_purge_done(&other);
+    fixture_done(&f);
+}
+END_TEST
+
 static uint64_t newest_table(struct fixture *f)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
@@ -832,6 +894,8 @@ Suite *suite_purge(void)
     tcase_add_test(tests, a_purge_waits_until_the_write_ahead_log_is_gone);
     tcase_add_test(tests, a_rotated_copy_of_the_write_ahead_log_blocks_a_purge);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
+    tcase_add_test(tests, a_purge_of_a_slot_removes_its_former_values);
+    tcase_add_test(tests, another_purge_can_run_in_the_pause_of_a_purge);
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
     tcase_add_test(tests, a_purge_rewrites_only_the_tables_with_garbage);
     tcase_add_loop_test(tests, a_table_with_unreadable_range_tombstones_is_not_taken_for_clean, 0, DAMAGES);

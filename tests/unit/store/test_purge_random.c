@@ -141,7 +141,7 @@ START_TEST(no_level_keeps_a_purged_secret)
     assert_ok(thread_start(&traffic.thread, "traffic", run_traffic, &traffic));
     unit_wait_for(has_tables_in_all_levels(&f)); /* the traffic fills them */
     for (int round = 0; round < PURGES; round++) {
-        struct store_purge purge = {0};
+        struct store_purge purge = {.takes_steps = round % 2 == 1};
         memset(&removed, 0, sizeof(removed));
         for (int i = 0; i < SECRETS_PER_PURGE; i++) {
             const struct secret *secret = &secrets[(i + 1) * PURGES - 1 - round];

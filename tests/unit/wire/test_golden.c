@@ -79,7 +79,7 @@ static void write_raise_floor(struct buf *buf)
 
 static void write_proof(struct buf *buf)
 {
-    put_command(buf, &(struct command){.kind = COMMAND_PROOF, .proof = {.applied = 1000, .purged = 7}});
+    put_command(buf, &(struct command){.kind = COMMAND_PROOF, .proof = {.applied = 1000, .erased = 9, .purged = 7}});
 }
 
 static void write_check(struct buf *buf)
@@ -401,7 +401,7 @@ static const struct sample {
     {"delete_job", write_delete_job, probe_command,
      "010800008500888e09000000000000000106757365722d3101000f03616e6ee80703017204046764"
      "70720000000000"},
-    {"proof", write_proof, probe_command, "010e00000b4093740000000000000000e8070700"},
+    {"proof", write_proof, probe_command, "010e000038b13afd0000000000000000e807090700"},
     {"fetch", write_fetch, probe_known_frames, "4c4554480107000011000000e0e963690111818080805009030406637572736f72"},
     {"rows", write_rows, probe_known_frames,
      "4c4554480107000025000000f04cf9ed021181808080500903a193dbbe0606637572736f72020103"

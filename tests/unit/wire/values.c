@@ -256,7 +256,8 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         break;
     case COMMAND_PROOF:
         ret->proof.applied = gen_number(rng);
-        ret->proof.purged = ret->proof.applied / 2;
+        ret->proof.erased = ret->proof.applied / 2;
+        ret->proof.purged = ret->proof.applied / 3;
         ret->proof.replicas = (struct node_set){2, {1, 300}};
         break;
     case COMMAND_MEMBERS:
@@ -627,8 +628,8 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_RAISE_FLOOR:
         return a->raise_floor.floor == b->raise_floor.floor && a->raise_floor.keeps_from == b->raise_floor.keeps_from;
     case COMMAND_PROOF:
-        return a->proof.applied == b->proof.applied && a->proof.purged == b->proof.purged &&
-               node_set_is_equal(&a->proof.replicas, &b->proof.replicas);
+        return a->proof.applied == b->proof.applied && a->proof.erased == b->proof.erased &&
+               a->proof.purged == b->proof.purged && node_set_is_equal(&a->proof.replicas, &b->proof.replicas);
     case COMMAND_CHECK:
         return a->check.id == b->check.id;
     case COMMAND_MEMBERS:
