@@ -198,7 +198,8 @@ MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes,
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
 void rocks_levels_init(struct rocks *rocks);
-void rocks_levels_begin_purge(struct rocks *rocks); /* call it before a purge flushes */
+void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
+uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */
 void rocks_levels_follow_writes(
     struct rocks *rocks); /* call it regularly; ends the sizes for purges after many writes */
 

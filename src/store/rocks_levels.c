@@ -8,6 +8,9 @@
  *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
  *                table overlaps little of the next level. A bulk load would write twice as much with these sizes.
  *
+ * A purge that takes steps compacts long ranges. RocksDB divides that work by the same limit of overlap, and the table at each
+ * border is written twice. So such a purge gets a higher limit.
+ *
  * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
  * the column family `default`; the delete log always has a small base level. */
 #include <stdio.h>
@@ -21,17 +24,34 @@ enum {
     PURGE_TABLE_LEAST_BYTES = 1 << 20,
     /* Small tables are cheap to rewrite, but each compaction also writes a MANIFEST that lists all tables. The sum of
      * both is lowest if the size of a table is about the square root of this number times the size of all tables. */
-    MANIFEST_WEIGHT = 1024
+    MANIFEST_WEIGHT = 1024,
+    /* In a purge that takes steps: the tables of one step, and of one compaction. A step also rewrites about as many
+     * tables beside its range as a compaction has. So the waste is lowest if the second number is the root of the first. */
+    STEP_TABLES = 64,
+    STEP_OVERLAP_TABLES = 8
 };
 
-static struct rocks_levels levels_for_purges(struct rocks *rocks)
+static uint64_t table_bytes_for_purges(struct rocks *rocks)
 {
     uint64_t all_bytes = rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size");
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
-    return (struct rocks_levels){
-        .base_bytes = PURGE_BASE_BYTES, .table_bytes = table_bytes, .table_factor = 1, .overlap_bytes = table_bytes};
+    return table_bytes;
+}
+
+static struct rocks_levels levels_for_purges(struct rocks *rocks, bool takes_steps)
+{
+    uint64_t table_bytes = table_bytes_for_purges(rocks);
+    return (struct rocks_levels){.base_bytes = PURGE_BASE_BYTES,
+                                 .table_bytes = table_bytes,
+                                 .table_factor = 1,
+                                 .overlap_bytes = table_bytes * (takes_steps ? STEP_OVERLAP_TABLES : 1)};
+}
+
+uint64_t rocks_levels_step_bytes(struct rocks *rocks)
+{
+    return STEP_TABLES * table_bytes_for_purges(rocks);
 }
 
 static void set_levels(struct rocks *rocks, struct rocks_levels levels)
@@ -41,7 +61,8 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     const uint64_t numbers[] = {levels.base_bytes, levels.table_bytes, levels.table_factor, levels.overlap_bytes};
     char digits[ARRAY_LEN(names)][24];
     const char *values[ARRAY_LEN(names)];
-    if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes)
+    if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
+ levels.overlap_bytes == rocks->levels.overlap_bytes)
         return;
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);
@@ -62,10 +83,10 @@ void rocks_levels_init(struct rocks *rocks)
     atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES); /* level 0 may be full */
 }
 
-void rocks_levels_begin_purge(struct rocks *rocks)
+void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps)
 {
     mutex_lock(&rocks->space.switching);
-    set_levels(rocks, has_many_writes(rocks) ? rocks->options.levels : levels_for_purges(rocks));
+    set_levels(rocks, has_many_writes(rocks) ? rocks->options.levels : levels_for_purges(rocks, takes_steps));
     atomic_store(&rocks->bytes_since_purge, 0);
     mutex_unlock(&rocks->space.switching);
 }

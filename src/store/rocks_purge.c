@@ -29,14 +29,6 @@ static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "itera
  * smaller than a table costs nothing extra. */
 enum { GAP_MAX_BYTES = 2 << 20 };
 
-/* A larger range is cut into parts of about this size. A part without garbage is then not rewritten, a compaction
- * needs little free space, and a purge that takes steps can pause often. Each compaction also rewrites a few tables
- * beside its range, so smaller parts would cost more. */
-enum { PART_BYTES = 96 << 20 };
-
-/* A purge that takes steps pauses after each range that it has compacted, and after it has searched so many bytes. */
-enum { STEP_SEARCH_BYTES = 2 * PART_BYTES };
-
 /* A call compacts a range at most this often, and then leaves it to the next call. The first compaction can stop above the
  * last level, and the second can move a table there without rewriting it. */
 enum { COMPACTIONS_MAX = 3 };
@@ -97,16 +89,15 @@ static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *fil
     return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
 }
 
-/* Appends `range` to `parts`, cut at first keys of tables. `starts` has the tables of the last level that begin after
+/* Appends `range` to `parts`, cut at first keys of tables after each part_bytes. `starts` has the tables of the last level that begin after
  * range->start, in order. Returns how many of them begin inside the range. */
-static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
-                             struct store_purge *parts)
+static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count, uint64_t part_bytes, struct store_purge *parts)
 {
     struct bytes from = range->start;
     uint64_t bytes = 0;
     uint32_t inside = 0;
     for (; inside < count && bytes_compare(starts[inside].key, range->end) < 0; inside++) {
-        if (bytes >= PART_BYTES) {
+        if (bytes >= part_bytes) {
             store_purge_add_engine_keys(parts, from, starts[inside].key);
             from = starts[inside].key;
             bytes = 0;
@@ -117,7 +108,8 @@ static uint32_t append_parts(const struct store_purge_range *range, const struct
     return inside;
 }
 
-/* Cuts the large ranges, which must be sorted and merged. The last level has most of the bytes, so it decides where. */
+/* Cuts the large ranges, which must be sorted and merged. A part without garbage is then not rewritten, and a purge that
+ * takes steps can pause often. The last level has most of the bytes, so it decides where. */
 static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -130,13 +122,14 @@ static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
 
     /* The ranges of the delete log come last, and stay whole. */
     struct store_purge parts = {0};
+    uint64_t part_bytes = rocks_levels_step_bytes(rocks);
     for (uint32_t i = 0, at = 0; i < purge->ranges_count; i++) {
         const struct store_purge_range *range = &purge->ranges[i];
         if (rocks_column_family_of_range(range) != ROCKS_DEFAULT)
             at = count;
         while (at < count && bytes_compare(starts[at].key, range->start) <= 0)
             at++;
-        at += append_parts(range, starts + at, count - at, &parts);
+        at += append_parts(range, starts + at, count - at, part_bytes, &parts);
     }
     free(starts);
     rocksdb_livefiles_destroy(files);
@@ -238,9 +231,11 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         purge->is_planned = true;
     }
 
+    /* A step ends with a range that it has compacted, or when it has searched as long as that would take. */
+    uint64_t search_max_bytes = 4 * rocks_levels_step_bytes(rocks);
     *ret = CLEAN_AT_ONCE;
     for (uint64_t searched_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
-        if (purge->takes_steps && (*ret == CLEAN_BY_REWRITE || searched_bytes >= STEP_SEARCH_BYTES)) {
+        if (purge->takes_steps && (*ret == CLEAN_BY_REWRITE || searched_bytes >= search_max_bytes)) {
             *ret = CLEAN_PAUSED;
             return OK;
         }
@@ -293,7 +288,7 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cle
     uint64_t errors = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
     if (purge->ranges_count > 0)
-        rocks_levels_begin_purge(rocks);
+        rocks_levels_begin_purge(rocks, purge->takes_steps);
     enum err err = find_newest(rocks, "", ".log", &purge->log, why);
     if (err == OK)
         err = rocks_flush_if_space(rocks, why);
