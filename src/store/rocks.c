@@ -558,9 +558,11 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 
     /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because it
      * is quick, so few batches come between the two flushes. */
-    FAILPOINT("store.flush");
+    if (!rocks->is_scratch)
+        FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
-    FAILPOINT("store.half_flushed");
+    if (!rocks->is_scratch)
+        FAILPOINT("store.half_flushed");
     return err == OK ? flush_column_family(rocks, ROCKS_DEFAULT, wait, why) : err;
 }
 
@@ -822,11 +824,22 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
     return err == OK ? removed : err;
 }
 
+/* Tests the purge before compactions are switched on: the test would wait for them, because all databases of a process
+ * share their threads. On a full disk the test is left to the first purge, because the node must still start. */
+static enum err test_purge_at_start(struct rocks *rocks, struct why *why)
+{
+    enum err err = rocks_test_purge(rocks, why);
+    return err == ERR_DISK_FULL ? OK : err;
+}
+
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     rocks->cache_bytes = options->block_cache_bytes;
     rocks->is_read_only = options->read_only;
+    rocks->scratch_options = (struct store_options){.block_cache_bytes = options->block_cache_bytes,
+                                                    .memtable_bytes = options->memtable_bytes,
+                                                    .max_background_jobs = options->max_background_jobs};
 
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
     char *mark = store_path_in(rocks->dir, "damage");
@@ -858,6 +871,8 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 
     rocks->write_options = rocksdb_writeoptions_create();
     err = rocks_read_last_batch(engine, &rocks->last_batch, why);
+    if (err == OK && options->test_purge)
+        err = test_purge_at_start(rocks, why);
     return err == OK ? rocks_space_start(rocks, why) : err;
 }
 

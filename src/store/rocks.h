@@ -65,6 +65,10 @@ struct rocks {
     /* The monotonic time at which the debt for slow reads is paid off; 0: there is none. While it is far ahead, threads
      * that must not wait (store_forbid_waiting) read only the block cache. See rocks_wait.c. */
     _Atomic uint64_t slow_reads_paid_us;
+    /* For rocks_selftest.c. is_scratch: this is the database of the test, which has no automatic compactions. */
+    struct store_options scratch_options; /* only the sizes of the real database */
+    bool is_scratch;
+    bool has_tested_purge; /* the test has passed; used by the thread that opens, then by the one that purges */
 };
 
 static inline struct rocks *rocks_of(struct engine *engine)
@@ -195,6 +199,13 @@ MUST_USE enum err rocks_find_garbage(struct rocks *rocks, const struct store_pur
 typedef void rocks_tombstone_visitor(void *arg, struct bytes start, struct bytes end, uint64_t sequence);
 MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit,
                                                void *arg, struct why *why);
+
+/* rocks_selftest.c. Tests the search and the purge in a scratch database, in the subdirectory STORE_PURGE_TEST. Does nothing
+ * once the test has passed. `rocks` must be open for writing. Thread: one at a time.
+ * Errors: ERR_NOT_SUPPORTED  a purge does not work with this RocksDB
+ *         ERR_DISK_FULL      the disk has no space for the test
+ *         ERR_IO             the test could not be run for another reason */
+MUST_USE enum err rocks_test_purge(struct rocks *rocks, struct why *why);
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
 void rocks_levels_init(struct rocks *rocks);

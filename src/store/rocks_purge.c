@@ -375,6 +375,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     struct file_names names = {0};
     *ret_kept = NULL;
     enum err err = rocks_check_damage(rocks, why);
+    if (err == OK)
+        err = rocks_test_purge(rocks, why);
     if (err == OK && !purge->is_rewritten)
         err = try_rewrite(rocks, purge, ret_kept, why);
     if (err != OK || *ret_kept != NULL)

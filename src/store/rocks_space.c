@@ -86,6 +86,9 @@ static bool may_compact(struct rocks *rocks)
     /* A compaction that meets a damaged block stops all writes. */
     if (atomic_load(&rocks->is_damaged))
         return false;
+    /* A compaction would remove the garbage that the test of the purge has to find. */
+    if (rocks->is_scratch)
+        return false;
     return rocks_has_space(rocks, all_compaction_bytes(rocks));
 }
 

@@ -62,6 +62,9 @@ struct store_options {
      * store only to read slot values. */
     bool (*has_peers)(struct store *store, bool otherwise);
     uint64_t boot_id; /* identifies the current boot of the machine; 0: unknown */
+    /* Test at once that a purge works with this RocksDB. Without this option, or on a full disk, the first store_purge
+     * runs the test. */
+    bool test_purge;
 };
 
 struct store_identity {
@@ -78,6 +81,8 @@ struct store_identity {
 
 /* A restore builds the new files in this subdirectory of the data directory, then moves them up and removes it. */
 #define STORE_UNFINISHED "unfinished-lethe-restore"
+/* The test of the purge has its scratch database in this subdirectory while it runs. It has no data of the node. */
+#define STORE_PURGE_TEST "purge-test"
 
 void store_options_init(struct store_options *options);
 /* Opens the database, or creates it if options->create is set. Unless read_only is set, it stores the
@@ -91,7 +96,8 @@ void store_options_init(struct store_options *options);
  *         ERR_BAD_CONFIG      an option is out of range, or the directory has STORE_UNFINISHED
  *         ERR_LOCKED          another process has opened it
  *         ERR_DISK_FULL       the disk has no space for the files that a start writes
- *         ERR_DISK_FAILED     why has the error of the disk */
+ *         ERR_DISK_FAILED     why has the error of the disk
+ *         ERR_NOT_SUPPORTED   with test_purge: a purge does not work with this RocksDB; ERR_IO: the test could not run */
 MUST_USE enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why);
 void store_close(struct store *store); /* NULL is allowed. Asserts that no iterator is open. */
 const struct store_identity *store_identity(const struct store *store);
@@ -506,6 +512,7 @@ void store_purge_done(struct store_purge *purge);                    /* frees th
  * new one. Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
  *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
+ *         ERR_NOT_SUPPORTED, ERR_IO  the test of the purge was still owed, and has failed; see store_open
  *         as store_write */
 MUST_USE enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why);
 /* Ends a running store_compact or store_purge, and prevents further ones. Call it before store_close. */

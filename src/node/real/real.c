@@ -328,6 +328,7 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store_options_init(&store);
     store.dir = options->data_dir;
     store.create = true;
+    store.test_purge = true;
     /* Accept a damaged log only if other nodes can repair it. The stored member table decides that (has_peers);
      * 'cluster.members' is only the fallback, because it may name more or fewer nodes than the cluster has. */
     store.accept_short_log = options->members_count > 1;

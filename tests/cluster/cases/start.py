@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A node starts, stops and starts again. No other process can use its data directory."""
+"""A node starts, stops and starts again. No other process can use its data directory. It does not start with a
+RocksDB that cannot purge."""
 import os
 
-from tests.lib.context import expect
+from tests.lib import happens
+from tests.lib.context import PATIENCE, expect
 from tests.lib.daemon import free_port
 from tests.lib.preload import Preload
 
@@ -23,6 +25,15 @@ def refused(context, title, words, **settings):
     expect(any(word in text for word in words), f"{title}: the log contains none of {words}:\n{node.log_tail()}")
 
 
+def refuses_rocksdb_without_counters(node):
+    """With such a library, the search of a purge would find nothing, and the node would sign false certificates."""
+    node.start(wrapper=(*Preload(node).wrapper, "PRELOAD_NO_COUNTERS=1"))
+    happens(lambda: not node.is_running() or node.is_ready(), PATIENCE)
+    expect(not node.is_running() and node.wait_end() > 0, "a node starts with a RocksDB that has no counters")
+    expect("this RocksDB cannot erase safely" in node.log_text(1), f"the log has no reason:\n{node.log_tail()}")
+    expect("purge-test" not in os.listdir(node.data_dir), "the scratch database has stayed")
+
+
 def run(context):
     cluster, node = context.single(slot_count=4, cluster_id="mine")
     client = context.client(cluster)
@@ -36,6 +47,7 @@ def run(context):
 
     refused(context, "other cluster", ["cluster"], cluster={"id": "other", "slot_count": 4})
     refused(context, "other slot count", ["slot"], cluster={"id": "mine", "slot_count": 8})
+    refuses_rocksdb_without_counters(node)
 
     node.start().wait_ready()
     expect(client.append(node, channel)["seqs"] == [7], "seqs do not continue after a restart")

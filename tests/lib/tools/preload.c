@@ -103,6 +103,21 @@ int accept4(int listener, struct sockaddr *restrict from, socklen_t *restrict si
     return fails(OPENS) ? refused(EMFILE) : (int)syscall(SYS_accept4, listener, from, size, flags);
 }
 
+/* ---- RocksDB ------------------------------------------------------------------------------------- */
+
+/* With PRELOAD_NO_COUNTERS, RocksDB behaves as if it was built without its performance counters. */
+uint64_t rocksdb_perfcontext_metric(void *counters, int metric);
+uint64_t rocksdb_perfcontext_metric(void *counters, int metric)
+{
+    if (getenv("PRELOAD_NO_COUNTERS") != NULL)
+        return 0;
+
+    static __typeof__(&rocksdb_perfcontext_metric) really;
+    if (really == NULL)
+        really = (__typeof__(really))dlsym(RTLD_NEXT, "rocksdb_perfcontext_metric");
+    return really(counters, metric);
+}
+
 /* ---- allocations --------------------------------------------------------------------------------- */
 
 /* Calls the function that this library hides, of the allocator that the program uses. */

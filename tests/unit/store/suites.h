@@ -11,6 +11,7 @@ Suite *suite_open(void);
 Suite *suite_promise(void);
 Suite *suite_purge(void);
 Suite *suite_purge_random(void);
+Suite *suite_selftest(void);
 Suite *suite_raftlog(void);
 Suite *suite_random(void);
 Suite *suite_raw(void);
