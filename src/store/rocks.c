@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The storage engine (engine.h) on RocksDB 7.8 or later, through its C API. The API returns errors as text, which
+/* The storage engine (engine.h) on RocksDB 7.8 or 9.10, through its C API. The API returns errors as text, which
  * only this file converts to codes. When opening, `Corruption` means that a log or table is damaged
  * (ERR_LOG_TOO_SHORT: the node needs a new copy of the data). In a read it is ERR_CORRUPT. After any error of a
  * write the result is unknown (ERR_DISK_FAILED), because the data may be there after the next open.

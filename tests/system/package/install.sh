@@ -132,6 +132,23 @@ leaves_nothing() {
         [ ! -e "$root/usr/local/share/lethe" ] && [ ! -e "$root/etc/lethe" ]
 }
 
+# plan_with_rocksdb VERSION [SETTING]: a dry run of a new build, while pkg-config reports this version of RocksDB.
+plan_with_rocksdb() {
+    mkdir -p "$temp/pkgconfig"
+    printf 'Name: rocksdb\nDescription: a test\nVersion: %s\nLibs: -lrocksdb\n' "$1" >"$temp/pkgconfig/rocksdb.pc"
+    shift
+    MAKEFLAGS='' PKG_CONFIG_PATH=$temp/pkgconfig make --dry-run BUILD="$temp/build" "$temp/build/src/store/rocks.o" "$@" 2>&1
+}
+
+refuses_untested_rocksdb() {
+    for version in 7.9 9.1 9.11 10.10; do
+        said=$(plan_with_rocksdb "$version.1") && echo "$version is accepted" && return 1
+        echo "$said" | grep "RocksDB $version is not tested.*make TESTED_ROCKSDB=$version " || return 1
+    done
+    plan_with_rocksdb 7.8.3 && plan_with_rocksdb 9.10.0 && plan_with_rocksdb 10.10.1 TESTED_ROCKSDB=10.10
+}
+
+run "the build refuses a RocksDB that is not tested" refuses_untested_rocksdb
 run "make install" make_it install /opt/lethe
 run "all files are installed" has_all
 run "no file contains a path of the build folder" names_no_build
