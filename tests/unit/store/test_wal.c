@@ -276,6 +276,7 @@ static size_t wal_bytes(const struct fixture *f)
 /* Applies all deletes. Batch n, that of the n-th delete, ends at ret_ends[n] in the write-ahead log. */
 static void apply_all_deletes(struct fixture *f, uint64_t synced, size_t ret_ends[DELETES + 1])
 {
+    unit_wait_for(wal_bytes(f) == 0); /* after a flush, RocksDB deletes the old file in the background */
     ret_ends[0] = 0;
     for (uint64_t n = 1; n <= DELETES; n++) {
         apply_delete(f, n, n == synced);
