@@ -20,7 +20,7 @@ arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
 # What another version of RocksDB or libmicrohttpd can break. It is short, because it follows all other tests in CI.
-LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access
+LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,erasure_campaign,access
 LIBRARY_API_TESTS := test_http test_bad_input test_connections test_overload test_access
 test-libraries:
 	$(Q)scripts/install-deps build test

@@ -72,7 +72,8 @@ def parse_options():
         "--rounds",
         type=int,
         default=None,
-        help="number of kills in kill_one, or of power cuts in power_cut_one and power_cut_all",
+        help="number of kills in kill_one, of power cuts in power_cut_one and power_cut_all, "
+        "or of certificates in erasure_campaign",
     )
     parser.add_argument(
         "--for",
