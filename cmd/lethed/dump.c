@@ -217,6 +217,8 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         jwrite_member_bytes(line, "from_uid", from_uid);
         put_u64(line, "log_index", row->log_index);
         put_u64(line, "first_seq", row->first_seq);
+        if (row->is_idle)
+            put_u64(line, "idle_index", row->idle_index);
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }

@@ -283,6 +283,20 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
     return start(iter, snapshot, STORE_USERS);
 }
 
+struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                          struct bytes from_uid, struct channel channel)
+{
+    struct store_iter *iter = iter_new(store, KIND_USER_CHANNELS);
+    key_user(&iter->lower, slot, BYTES_NONE);
+    iter->upper = iter->lower;
+    key_end_of_prefix(&iter->upper);
+    if (from_uid.len > 0) {
+        key_user_channel(&iter->lower, slot, from_uid, channel);
+        key_step(&iter->lower);
+    }
+    return start(iter, snapshot, STORE_USERS);
+}
+
 struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_DELETE_JOBS);

@@ -380,6 +380,18 @@ static void user_channel_fields(struct codec *codec, void *row)
 {
     struct row_user_channel *channel = row;
     CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
+
+    /* Most rows have never been idle, and end here. */
+    if (codec_is_reading(codec)) {
+        channel->idle_index = 0;
+        channel->is_idle = false;
+    }
+    if (codec_is_reading(codec) ? reader_left(&codec->in) == 0 : channel->idle_index == 0)
+        return;
+
+    CODEC_NUMBERS(codec, &channel->idle_index);
+    codec_bool(codec, &channel->is_idle);
+    codec_check(codec, channel->idle_index != 0);
 }
 
 void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row)

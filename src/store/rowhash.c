@@ -201,6 +201,10 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_slice(&input, from_uid);
     add_number(&input, row->log_index);
     add_number(&input, row->first_seq);
+    if (row->idle_index != 0) {
+        add_number(&input, row->idle_index);
+        add_number(&input, row->is_idle);
+    }
     return end(&input, KEY_USER_CHANNEL);
 }
 

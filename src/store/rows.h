@@ -125,12 +125,20 @@ struct row_dedup {
     uint32_t position; /* of the message within its log entry; needed to compute the message id */
 };
 
-/* Records that a user has written in a channel. Deletes do not remove this row, so the user may have no messages
- * left in the channel. */
+/* Records that a user has written in a channel. A delete does not remove this row, so the user may have no messages
+ * left in the channel. msg/apply/senders.c then marks the row as idle, and removes it later. */
 struct row_user_channel {
-    uint64_t log_index; /* of the last write of this row */
-    uint64_t first_seq; /* the user has no earlier message in the channel */
+    uint64_t log_index;  /* of the message that has created the row, or has renewed it during a job */
+    uint64_t first_seq;  /* the user has no earlier message in the channel */
+    uint64_t idle_index; /* the log index at which is_idle last changed; 0: it never has */
+    bool is_idle;        /* the user has had no message in the channel since idle_index */
 };
+
+/* Returns the log index of the last write of the row. */
+static inline uint64_t user_row_changed_index(const struct row_user_channel *row)
+{
+    return row->idle_index > row->log_index ? row->idle_index : row->log_index;
+}
 
 /* Tells a row of the index of users from the others of its slot, without a name. It is stored, and must not change. */
 static inline uint64_t user_row_id(const struct row_user_channel *row)

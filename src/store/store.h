@@ -193,6 +193,7 @@ enum store_slot_key {
     STORE_SLOT_ERASED,             /* see store_put_purged */
     STORE_SLOT_ERASED_EVERYWHERE,  /* every node has purged the erasures up to this log index */
     STORE_SLOT_VALUES_REPLACED,    /* purge marker: a value of this list was replaced, and may have had a name */
+    STORE_SLOT_SENDERS_DROPPED,    /* log index of the last DROP_SENDERS command that removed user rows */
 };
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
@@ -368,6 +369,10 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
  * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
+/* The rows of all users that follow the row of this user and channel, which need not exist. An empty from_uid selects
+ * all rows. */
+struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                          struct bytes from_uid, struct channel channel);
 
 bool store_iter_next(struct store_iter *iter);
 /* The next call of store_iter_next continues at seq. Only for messages and deleted ranges of a channel. */

@@ -199,17 +199,24 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     return err == OK ? check_origin(&job->origin, why) : err;
 }
 
+static enum err check_users(const struct bytes *users, uint32_t count, struct why *why)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (users[i].len == 0 || users[i].len > MESSAGE_FROM_UID_MAX_BYTES)
+            return why_set(why, ERR_BAD_PARAMETER, "a 'from_uid' has %zu bytes", users[i].len);
+    return OK;
+}
+
 static enum err check_forget(const struct command_forget *forget, struct why *why)
 {
     if (forget->users_count > FORGET_USERS_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "a command lists %u users: at most %d are allowed", forget->users_count,
                        FORGET_USERS_MAX);
-    for (uint32_t i = 0; i < forget->users_count; i++)
-        if (forget->users[i].len == 0 || forget->users[i].len > MESSAGE_FROM_UID_MAX_BYTES)
-            return why_set(why, ERR_BAD_PARAMETER, "a 'from_uid' has %zu bytes", forget->users[i].len);
     if (forget->token_prefix.len > 0 && !command_may_keep_prefix(forget->channel, forget->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the prefix to keep is not a part of the channel id");
-    enum err err = channel_check(forget->channel, why);
+    enum err err = check_users(forget->users, forget->users_count, why);
+    if (err == OK)
+        err = channel_check(forget->channel, why);
     return err == OK ? check_origin(&forget->origin, why) : err;
 }
 
@@ -221,6 +228,15 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         err = channel_check(drop->rows[i].channel, why);
     return err;
+}
+
+static enum err check_drop_senders(const struct command_drop_senders *drop, struct why *why)
+{
+    if (drop->users_count == 0 || drop->users_count > DROP_SENDERS_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "a command drops %u senders: must be 1 to %d", drop->users_count,
+                       DROP_SENDERS_MAX);
+    enum err err = check_users(drop->users, drop->users_count, why);
+    return err == OK ? channel_check(drop->channel, why) : err;
 }
 
 static enum err check_proof(const struct command_proof *proof, struct why *why)
@@ -262,6 +278,8 @@ static enum err check_form(const struct command *command, struct why *why)
                                                   : retention_check_rules(&command->rules.rules, why);
     case COMMAND_DROP_TTLS:
         return check_drop_ttls(&command->drop_ttls, why);
+    case COMMAND_DROP_SENDERS:
+        return check_drop_senders(&command->drop_senders, why);
     case COMMAND_PROOF:
         return check_proof(&command->proof, why);
     default:
@@ -335,7 +353,7 @@ static void delete_job_fields(struct codec *codec, struct command_delete_job *jo
     CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
-static void forgotten_user(struct codec *codec, struct bytes *from_uid)
+static void one_user(struct codec *codec, struct bytes *from_uid)
 {
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
@@ -344,10 +362,17 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, false);
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
-    CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
+    CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, one_user);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
+}
+
+static void drop_senders_fields(struct codec *codec, struct command_drop_senders *drop)
+{
+    codec_channel(codec, &drop->channel, false);
+    CODEC_NUMBERS(codec, &drop->through_seq);
+    CODEC_ARRAY(codec, drop->users, drop->users_count, DROP_SENDERS_MAX, one_user);
 }
 
 static void ttl_fields(struct codec *codec, struct command_ttl *row)
@@ -426,6 +451,9 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_DROP_TTLS:
         CODEC_ARRAY(codec, command->drop_ttls.rows, command->drop_ttls.count, DROP_TTLS_MAX, ttl_fields);
+        break;
+    case COMMAND_DROP_SENDERS:
+        drop_senders_fields(codec, &command->drop_senders);
         break;
     case COMMAND_PROOF:
         CODEC_NUMBERS(codec, &command->proof.applied, &command->proof.erased, &command->proof.purged);

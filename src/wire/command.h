@@ -34,15 +34,16 @@ enum command_kind {
     COMMAND_RAISE_FLOOR = 4,      /* removes delete records up to an index */
     COMMAND_CHECK = 5,            /* every replica computes the digest of its rows at this index */
     COMMAND_SET_RETENTION = 6,
-    COMMAND_MEMBERS = 7,    /* replaces the member table (members.h); only in slot 0 */
-    COMMAND_DELETE_JOB = 8, /* begins, ends or cancels a job that deletes selected messages */
-    COMMAND_FORGET = 9,     /* removes a channel that has no messages, and its name */
-    COMMAND_CONSUMER = 10,  /* creates a consumer, moves its cursor, or removes it */
-    COMMAND_EDIT = 11,      /* replaces the payload of a message */
-    COMMAND_RULES = 12,     /* replaces the retention rules and the legal holds */
-    COMMAND_DROP_TTLS = 13, /* removes rows of deleted messages from the index of ttls */
-    COMMAND_PROOF = 14,     /* records how far all replicas have applied and purged */
-    COMMAND_KIND_LAST = COMMAND_PROOF
+    COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
+    COMMAND_DELETE_JOB = 8,    /* begins, ends or cancels a job that deletes selected messages */
+    COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
+    COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
+    COMMAND_EDIT = 11,         /* replaces the payload of a message */
+    COMMAND_RULES = 12,        /* replaces the retention rules and the legal holds */
+    COMMAND_DROP_TTLS = 13,    /* removes rows of deleted messages from the index of ttls */
+    COMMAND_PROOF = 14,        /* records how far all replicas have applied and purged */
+    COMMAND_DROP_SENDERS = 15, /* marks, and later removes, the rows of users who have no message left in a channel */
+    COMMAND_KIND_LAST = COMMAND_DROP_SENDERS
 };
 
 enum command_flag {
@@ -254,6 +255,17 @@ struct command_proof {
     struct node_set replicas; /* the members of the slot when they answered */
 };
 
+enum { DROP_SENDERS_MAX = 500 };
+
+/* The leader has found that these users have no message in the channel up to through_seq. msg/apply/senders.c decides
+ * what becomes of their rows in the index of users. */
+struct command_drop_senders {
+    struct channel channel;
+    uint64_t through_seq;
+    const struct bytes *users;
+    uint32_t users_count; /* 1 to DROP_SENDERS_MAX */
+};
+
 struct command {
     uint8_t kind;
     uint16_t flags;
@@ -271,6 +283,7 @@ struct command {
         struct command_edit edit;
         struct command_rules rules;
         struct command_drop_ttls drop_ttls;
+        struct command_drop_senders drop_senders;
         struct command_delete_job delete_job;
         struct command_proof proof;
     };

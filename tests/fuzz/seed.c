@@ -304,7 +304,7 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});
         break;
     case 10:
-        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3});
+        record_user_channel_encode(value, key, &(struct row_user_channel){.log_index = 7, .first_seq = 3});
         break;
     case 11:
         record_delete_job_encode(value, key,

@@ -14,6 +14,8 @@ static const struct channel *channel_at_risk(const struct command *command)
         return &command->edit.channel;
     case COMMAND_FORGET:
         return &command->forget.channel;
+    case COMMAND_DROP_SENDERS:
+        return &command->drop_senders.channel;
     case COMMAND_SET_RETENTION: /* these three only cause later commands of the kinds above */
     case COMMAND_DELETE_JOB:
     case COMMAND_RULES:
@@ -44,8 +46,9 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)
         return err;
-    /* The payload of a refused edit has no delete record, so schedule its purge from the Raft log. */
-    if (entry->command->kind == COMMAND_EDIT)
+    /* The payload of a refused edit has no delete record, and a name in DROP_SENDERS may have no row. So schedule their
+     * purge from the Raft log. */
+    if (entry->command->kind == COMMAND_EDIT || entry->command->kind == COMMAND_DROP_SENDERS)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
     struct msg_result *result = entry->result;

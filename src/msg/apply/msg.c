@@ -14,6 +14,7 @@
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
+#include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
 enum { MEMORY_BYTES = 64 << 20, USER_FILTER_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
@@ -155,6 +156,8 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         return OK;
     case COMMAND_DROP_TTLS:
         return drop_ttls_apply(msg, slot, entry, why);
+    case COMMAND_DROP_SENDERS:
+        return drop_senders_apply(msg, slot, entry, why);
     case COMMAND_PROOF:
         proof_apply(msg, slot, entry);
         return OK;
@@ -180,8 +183,9 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
         break;
     case COMMAND_APPEND: /* these two request a purge themselves whenever they do not store a payload */
     case COMMAND_EDIT:
-    case COMMAND_DELETE_JOB: /* always requests a purge */
-    case COMMAND_CONSUMER:   /* these two have filters, which do not depend on the channels that exist */
+    case COMMAND_DELETE_JOB:   /* always requests a purge */
+    case COMMAND_DROP_SENDERS: /* requests one whenever it finds no row for a user */
+    case COMMAND_CONSUMER:     /* these two have filters, which do not depend on the channels that exist */
     case COMMAND_RULES:
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_RAISE_FLOOR:

@@ -6,6 +6,7 @@
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
+#include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
@@ -54,6 +55,8 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
         return check_floor(reader, id, &command->raise_floor, why);
     case COMMAND_DROP_TTLS:
         return drop_ttls_load(reader, &slot, &command->drop_ttls, why);
+    case COMMAND_DROP_SENDERS:
+        return drop_senders_check(reader, &slot, &command->drop_senders, why);
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:

@@ -9,6 +9,8 @@
  *   ERASE        the log index of the last delete that asked for an immediate purge, le64. Absent: 0.
  *   SEQ_BASE     the first message of a channel gets the seq after this one, le64. A restore raises it. Absent: 0.
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
+ *   SENDERS_DROPPED
+ *                the log index of the last DROP_SENDERS that removed user rows, le64. Absent: 0.
  *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
  *   RULES        the retention rules (expiry.c). Absent: none was ever set.
  *   APPLIED_EVERYWHERE, ERASED_EVERYWHERE, PURGED_EVERYWHERE
@@ -231,6 +233,9 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         err = read_index(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &row.forgotten, why);
     if (err == OK && row.forgotten != 0)
         err = read_index(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &row.name_key, why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_SENDERS_DROPPED, "senders dropped", &value,
+                         &row.senders_dropped, why);
     if (err == OK)
         err = slot_read_proven(store, snapshot, slot, &row.proven, why);
     if (err == OK)

@@ -47,10 +47,11 @@ struct floor {
 
 struct slot_state {
     struct floor floor;
-    uint64_t erase;     /* deletes up to this log index are to be purged now */
-    uint64_t seq_base;  /* the first message of a channel gets the seq after this one */
-    uint64_t forgotten; /* log index of the last FORGET that changed rows; 0: none */
-    uint64_t name_key;  /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
+    uint64_t erase;           /* deletes up to this log index are to be purged now */
+    uint64_t seq_base;        /* the first message of a channel gets the seq after this one */
+    uint64_t forgotten;       /* log index of the last FORGET that changed rows; 0: none */
+    uint64_t name_key;        /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
+    uint64_t senders_dropped; /* log index of the last DROP_SENDERS that removed user rows; 0: none */
     struct msg_proven proven;
     uint64_t channels, delete_records;
     uint64_t members_revision; /* revision of the member table; 0: there is none */
@@ -159,7 +160,7 @@ struct msg {
     struct known_user *last_known;   /* the newest of known_users, which form a list; in users_arena */
     struct arena users_arena;        /* owned */
     uint64_t users_batch_no;         /* batch_no at the last write of a user row */
-    uint64_t users_removed_batch_no; /* batch_no at the last removal of user rows */
+    uint64_t users_removed_batch_no; /* batch_no at the last change of user rows that known_users lacks */
     /* The channel and the user that this entry has handled last. Their user row needs no further change in this entry.
      * settled_head NULL: there is no such pair. */
     const struct head *settled_head;

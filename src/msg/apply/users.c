@@ -3,8 +3,8 @@
  * The index of users. It has a "user row" for each pair of a user and a channel in which that user has written.
  *
  * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
- * `user_filter` has hashes of the (channel, user) pairs whose row exists, and `known_users` has the rows that were read
- * or written since the last flush.
+ * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the rows
+ * that were read or written since the last flush. A message clears the mark of an idle row (senders.c).
  *
  * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of one of its
  * users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows of the
@@ -103,6 +103,16 @@ static void filter_add(struct msg *msg, struct hash128 hash)
     atomic_store(&set[0], hash.low);
 }
 
+static void filter_remove(struct msg *msg, struct hash128 hash)
+{
+    if (msg->user_filter == NULL)
+        return;
+    atomic_uint_fast64_t *set = set_of(msg, hash);
+    for (int i = 0; i < SET_WAYS; i++)
+        if (atomic_load(&set[i]) == hash.low)
+            atomic_store(&set[i], 0);
+}
+
 void users_forget(struct msg *msg)
 {
     if (msg->user_filter != NULL)
@@ -119,12 +129,22 @@ void users_begin_entry(struct msg *msg)
     if (msg->known_users == NULL || msg->users_batch_no == msg->batch_no)
         return; /* keep known_users while it has rows that are not in the store yet */
     for (const struct known_user *at = msg->last_known; at != NULL; at = at->next)
-        if (at->exists)
+        if (at->exists && !at->row.is_idle)
             filter_add(msg, at->hash);
     map_free(msg->known_users, NULL);
     msg->known_users = NULL;
     msg->last_known = NULL;
     arena_clear(&msg->users_arena);
+}
+
+void users_forget_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
+{
+    /* Empty known_users first, because its rows would enter the filter later. */
+    users_begin_entry(msg);
+    assert(msg->known_users == NULL);
+
+    filter_remove(msg, pair_hash(msg, slot, channel, from_uid));
+    msg->users_removed_batch_no = msg->batch_no; /* the next lookup must write the open batch */
 }
 
 static struct bytes hash_key(const struct hash128 *hash)
@@ -231,9 +251,11 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
             return;
         known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
     }
-    if (known->exists && known->row.log_index >= last_job)
+    bool is_current = known->exists && known->row.log_index >= last_job;
+    if (is_current && !known->row.is_idle)
         return;
-    assert_in_tests(known->row.log_index <= index); /* a delta keeps the row with the higher log index */
+
+    assert_in_tests(user_row_changed_index(&known->row) <= index); /* a delta keeps the row that has changed last */
     if (known->exists)
         slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
@@ -241,7 +263,15 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     absent_remove(msg, hash);
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
-    known->row.log_index = index;
+
+    /* The end of an idle time leaves log_index alone, because an undo tells rows apart by it (user_row_id). */
+    if (!is_current)
+        known->row.log_index = index;
+    if (known->row.is_idle) {
+        known->row.is_idle = false;
+        known->row.idle_index = index;
+    }
+
     slot_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     store_put_user_channel(msg->batch, slot->id, from_uid, head->channel, &known->row);
     msg->users_batch_no = msg->batch_no;

@@ -93,6 +93,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_ERASE:
     case STORE_SLOT_SEQ_BASE:
     case STORE_SLOT_FORGOTTEN:
+    case STORE_SLOT_SENDERS_DROPPED:
     case STORE_SLOT_REMAINS:
     case STORE_SLOT_EXPIRED:
     case STORE_SLOT_REPLACED:

@@ -94,6 +94,24 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
     return OK;
 }
 
+/* Empties the index of users. The delta sends it again after the jobs (source_delta.c). */
+static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
+{
+    struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, BYTES_NONE, (struct channel){0});
+    while (store_iter_next(iter)) {
+        struct bytes from_uid;
+        const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
+        sink_sub(sink, row_user_channel_hash(sink->slot, store_iter_channel(iter), from_uid, row));
+        *ret_has_removed = true;
+    }
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return sink_fault(sink, err, "channels of users", why);
+    if (*ret_has_removed)
+        store_remove_user_channels(sink->batch, sink->slot);
+    return OK;
+}
+
 static enum err merge_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
@@ -107,13 +125,19 @@ static enum err merge_value(struct msg_sink *sink, const struct store_row *row, 
         return err;
     struct bytes old;
     err = store_get_slot_value(sink->store, NULL, sink->slot, key, &sink->value, &old);
-    if (err == OK)
-        sink_sub(sink, msg_slot_value_hash(sink->slot, key, old));
-    else if (err != ERR_NOT_FOUND)
+    if (err == ERR_NOT_FOUND)
+        old = BYTES_NONE;
+    else if (err != OK)
         return sink_fault(sink, err, "values", why);
+    sink_sub(sink, msg_slot_value_hash(sink->slot, key, old));
     sink_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
-    return OK;
+
+    /* The user rows go in the same batch as the value, so that an interrupted delta cannot leave one without the other. */
+    bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
+    bool has_removed = false;
+    err = has_missed_drop ? remove_user_channels(sink, &has_removed, why) : OK;
+    return err == OK && has_removed ? sink_write(sink, why) : err; /* later reads must see the removal */
 }
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
@@ -400,24 +424,6 @@ struct hash128 user_row_hash(const struct store_row *row)
     return row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
-/* Empties the index of users. The delta sends it again after the jobs (source_delta.c). */
-static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
-{
-    struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, BYTES_NONE, (struct channel){0});
-    while (store_iter_next(iter)) {
-        struct bytes from_uid;
-        const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
-        sink_sub(sink, row_user_channel_hash(sink->slot, store_iter_channel(iter), from_uid, row));
-        *ret_has_removed = true;
-    }
-    enum err err = store_iter_done(iter);
-    if (err != OK)
-        return sink_fault(sink, err, "channels of users", why);
-    if (*ret_has_removed)
-        store_remove_user_channels(sink->batch, sink->slot);
-    return OK;
-}
-
 static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     const struct row_delete_job *received = &row->delete_job;
@@ -447,7 +453,7 @@ static enum err merge_user_channel(struct msg_sink *sink, const struct store_row
 {
     struct row_user_channel own;
     enum err err = store_get_user_channel(sink->store, NULL, sink->slot, row->from_uid, row->channel, &own);
-    if (err == OK && own.log_index >= row->user_channel.log_index)
+    if (err == OK && user_row_changed_index(&own) >= user_row_changed_index(&row->user_channel))
         return OK;
     if (err == OK)
         sink_sub(sink, row_user_channel_hash(sink->slot, row->channel, row->from_uid, &own));

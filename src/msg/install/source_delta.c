@@ -13,8 +13,8 @@
  *      PART_DEDUP_SCAN      A deleted message does not lead to its dedup row. So if a message stored after A may have
  *                           been deleted, PART_MESSAGES sends no dedup rows, and this part finds them by a scan.
  * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. No row says which
- *    user rows a job has removed, because that would keep their names. So if a job has ended after A, all user rows are
- *    sent, and the receiver removes its own first.
+ *    user rows were removed, because that would keep their names. So if a job has ended after A, or DROP_SENDERS has
+ *    removed a row, all user rows are sent, and the receiver removes its own first.
  *
  * A channel has changed if its row or its last message was written after A. Testing this takes one seek per channel.
  * Within a channel, seqs are in log order, so the messages after A are the last ones. An exponential search from the
@@ -361,7 +361,9 @@ static bool is_needed(const struct msg_source *source, const struct store_row *r
         return row->proof.log_index > source->base;
     if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > source->base;
-    return row->user_channel.log_index > source->base || source->last_job_change > source->base;
+
+    bool has_lost_rows = source->last_job_change > source->base || source->state.senders_dropped > source->base;
+    return has_lost_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 
 /* Adds the rows of `range` after the cursor that the receiver needs. *ret_more: it has stopped early, so that

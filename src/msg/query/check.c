@@ -264,6 +264,8 @@ static enum err check_user(struct row_check *check, struct channel channel, uint
         return fault(check, err, "users", why);
     if (err == ERR_NOT_FOUND || row.first_seq > seq)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
+    else if (row.is_idle)
+        report_inconsistency(check, channel, "the user of message %" PRIu64 " is marked as idle", seq);
     check->users[hash % CHECK_USERS] = hash;
     return OK;
 }
@@ -527,7 +529,7 @@ static enum err check_users(struct row_check *check, struct why *why)
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_user_channel_hash(check->slot, channel, from_uid, row));
-        if (row->log_index > check->applied.index)
+        if (user_row_changed_index(row) > check->applied.index)
             report_inconsistency(check, channel, "a row of a user is above the applied index");
         err = count_bytes(check, from_uid.len, why);
     }

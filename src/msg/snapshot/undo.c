@@ -323,7 +323,7 @@ bool undo_needs_source(const struct undo *undo)
 /* ---- the end --------------------------------------------------------------------------------------- */
 
 /* The undone job may have removed the sender's row from the index of users, or a later message may have written a new
- * one. */
+ * one. The old row may also be marked as idle. The new one is not, because its user has messages again. */
 static enum err put_sender(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -334,7 +334,8 @@ static enum err put_sender(struct msg_merge *merge, const struct sender *sender,
 
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));
-        row = (struct row_user_channel){MAX(old.log_index, row.log_index), MIN(old.first_seq, row.first_seq)};
+        row.log_index = MAX(old.log_index, row.log_index);
+        row.first_seq = MIN(old.first_seq, row.first_seq);
     }
     merge_add_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &row));
     store_put_user_channel(merge->batch, slot, sender->name, sender->channel, &row);

@@ -10,7 +10,8 @@
  * - At its end, it has removed the rows of its users from the index of users, or has listed them. So a row that is older than
  *   the job, is still there, and is not in that list belongs to someone else.
  *
- * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it.
+ * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. DROP_SENDERS
+ * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone.
  */
 #include <stdlib.h>
 

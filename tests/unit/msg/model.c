@@ -477,10 +477,11 @@ void model_apply(struct model *model, uint32_t slot, uint64_t index, const struc
         break;
     case COMMAND_RULES:
     case COMMAND_DROP_TTLS:
-    case COMMAND_CONSUMER: /* tested in the simulator */
-    case COMMAND_EDIT:     /* tested in test_edit.c and in the simulator */
-    case COMMAND_FORGET:   /* tested in test_forget.c and in the simulator */
-    case COMMAND_MEMBERS:  /* tested in test_install.c, not used by random histories */
+    case COMMAND_DROP_SENDERS: /* tested in test_senders.c and in the simulator */
+    case COMMAND_CONSUMER:     /* tested in the simulator */
+    case COMMAND_EDIT:         /* tested in test_edit.c and in the simulator */
+    case COMMAND_FORGET:       /* tested in test_forget.c and in the simulator */
+    case COMMAND_MEMBERS:      /* tested in test_install.c, not used by random histories */
         break;
     }
 }

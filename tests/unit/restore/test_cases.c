@@ -715,6 +715,48 @@ START_TEST(a_forgotten_channel_returns_without_its_limits)
 }
 END_TEST
 
+static void drop_ann(void)
+{
+    const struct bytes ann = bytes_of_string("ann");
+    (void)past_apply(past, 0, (struct command){COMMAND_DROP_SENDERS, .drop_senders = {room, 1, &ann, 1}});
+}
+
+static enum err read_ann(struct row_user_channel *ret)
+{
+    return store_get_user_channel(result.store, NULL, 0, bytes_of_string("ann"), room, ret);
+}
+
+START_TEST(a_sender_is_idle_only_while_her_messages_stay_deleted)
+{
+    struct row_user_channel row;
+    begin();
+    send_some(1);
+    sources[0] = past_backup(past, NULL);
+    delete_one(1, "op");
+    struct msg_delete_id mistake = {0, past->logs[0].last.index};
+    drop_ann();
+    sources[1] = past_backup(past, &sources[0]);
+    ck_assert(restore(2) == OK && read_ann(&row) == OK && row.is_idle);
+
+    undo = &(struct msg_undo){&mistake, .deletes_count = 1};
+    ck_assert(restore(2) == OK && result.report.returned == 1);
+    ck_assert(read_ann(&row) == OK && !row.is_idle);
+
+    /* The full backup does not bring back a row that the differential one lacks. */
+    undo = NULL;
+    (void)past_apply(past, 0, (struct command){COMMAND_RAISE_FLOOR, .raise_floor.floor = mistake.log_index});
+    (void)past_apply(past, 0,
+                     (struct command){COMMAND_PROOF, .proof = {.applied = mistake.log_index,
+                                                               .erased = mistake.log_index,
+                                                               .purged = mistake.log_index}});
+    drop_ann();
+    source_done(&sources[1]);
+    sources[1] = past_backup(past, &sources[0]);
+    ck_assert(restore(2) == OK && read_ann(&row) == ERR_NOT_FOUND);
+    end();
+}
+END_TEST
+
 /* The times of a channel never fall, and an import has put an older message behind the forgotten ones. */
 START_TEST(no_message_returns_in_front_of_an_older_one)
 {
@@ -875,5 +917,5 @@ Suite *suite_cases(void)
         an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
         a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name, a_forgotten_channel_returns_without_its_limits,
         no_message_returns_in_front_of_an_older_one, a_differential_backup_does_not_grow_with_older_messages,
-        a_large_differential_backup_is_complete);
+        a_large_differential_backup_is_complete, a_sender_is_idle_only_while_her_messages_stay_deleted);
 }

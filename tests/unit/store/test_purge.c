@@ -311,7 +311,8 @@ START_TEST(names_in_keys_are_in_no_file)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             names.payloads[m][i] = (uint8_t)rng_next(&rng);
     struct bytes name = bytes_of(names.payloads[0], PAYLOAD_BYTES);
-    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"),
+                           &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     fixture_write(&f, true);
     assert_ok(store_flush(f.store, &f.why));
     store_remove_user_channel(f.batch, 3, name, channel_of(2, "a"));
@@ -432,7 +433,8 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
         .log_index = 5, .changed_index = 6, .ended_index = 6, .state = DELETE_JOB_DONE, .job = TEXT("job")};
     if (_i != NAME_IN_MEMORY)
         store_put_delete_job(f.batch, 3, NULL, &running);
-    store_put_user_channel(f.batch, 4, TEXT("ann"), channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    store_put_user_channel(f.batch, 4, TEXT("ann"), channel_of(2, "a"),
+                           &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     write_noise(&f, &rng, 1000);
     bool is_cut_short; /* RocksDB 9 would compact a table of level 0 by itself, when any snapshot is released */
     assert_ok(store_compact(f.store, STORE_MESSAGES, &is_cut_short, &f.why));
@@ -591,7 +593,7 @@ START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
     struct planted name;
     struct rng rng = rng_of(1);
     struct store_purge of_names = {0};
-    const struct row_user_channel row = {1, 1};
+    const struct row_user_channel row = {.log_index = 1, .first_seq = 1};
     fixture_open(&f, ON_ROCKS);
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)rng_next(&rng);
@@ -647,10 +649,12 @@ START_TEST(a_tombstone_without_its_row_is_purged)
     const struct bytes name = TEXT("Zq7#xW2!pK");
     fixture_open(&f, ON_ROCKS);
     write_noise(&f, &rng, 2000);
-    store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"),
+                           &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     fixture_write(&f, true);
     flush_to_level(&f, 6, "256000000");
-    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1});
+    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"),
+                           &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     store_remove_user_channel(f.batch, 3, name, channel_of(2, "a"));
     write_noise(&f, &rng, 1);
     store_purge_add_names(&of_names, 3);
@@ -790,7 +794,8 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_user)
     set_option(&f, "target_file_size_base", "16000");
     for (unsigned i = 1; i <= ROWS; i++) {
         snprintf(id, sizeof(id), "%04u", i);
-        store_put_user_channel(f.batch, 3, name, channel_of(2, id), &(struct row_user_channel){i, i});
+        store_put_user_channel(f.batch, 3, name, channel_of(2, id),
+                               &(struct row_user_channel){.log_index = i, .first_seq = i});
     }
     fixture_write(&f, true);
     struct store_snapshot *backup = store_snapshot_new(f.store);

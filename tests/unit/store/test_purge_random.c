@@ -46,7 +46,8 @@ static void put_secret(struct fixture *f, struct rng *rng, struct secret *ret)
         ret->text[i] = (uint8_t)(rng_next(rng) | 1);
     struct bytes text = bytes_of(ret->text, PAYLOAD_BYTES);
     if (ret->kind == NAME_OF_USER)
-        store_put_user_channel(f->batch, ret->slot, text, room_of(ret), &(struct row_user_channel){1, 1});
+        store_put_user_channel(f->batch, ret->slot, text, room_of(ret),
+                               &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     else
         put_payload(f, ret, text);
 }

@@ -310,6 +310,14 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->drop_ttls = (struct command_drop_ttls){row, 1};
         break;
     }
+    case COMMAND_DROP_SENDERS: {
+        static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
+        ret->drop_senders.channel = gen_channel(rng, arena);
+        ret->drop_senders.through_seq = gen_number(rng);
+        ret->drop_senders.users = users;
+        ret->drop_senders.users_count = (uint32_t)rng_between(rng, 1, ARRAY_LEN(users));
+        break;
+    }
     case COMMAND_FORGET: {
         static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
         ret->forget.channel = gen_channel(rng, arena);
@@ -653,6 +661,11 @@ bool same_command(const struct command *a, const struct command *b)
                bytes_is_equal(a->edit.origin.reason, b->edit.origin.reason);
     case COMMAND_RULES:
         return same_rules(&a->rules.rules, &b->rules.rules) && a->rules.is_copy == b->rules.is_copy;
+    case COMMAND_DROP_SENDERS:
+        return channel_is_equal(a->drop_senders.channel, b->drop_senders.channel) &&
+               a->drop_senders.through_seq == b->drop_senders.through_seq &&
+               a->drop_senders.users_count == b->drop_senders.users_count &&
+               bytes_is_equal(a->drop_senders.users[0], b->drop_senders.users[0]);
     case COMMAND_DROP_TTLS:
         return a->drop_ttls.count == b->drop_ttls.count &&
                channel_is_equal(a->drop_ttls.rows[0].channel, b->drop_ttls.rows[0].channel) &&

@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Applies DROP_SENDERS, which removes the rows of users who have no message left in a channel from the index of users
+ * (users.c). The leader finds them with a sweep (msg/sweep.h).
+ *
+ * A row cannot go with its last message, because two things still need it:
+ *
+ * - A job finds the channels of a user through these rows, and its certificate also covers what was deleted there
+ *   before. So a row stays until all nodes have purged those deletes.
+ * - An undo takes an old row as proof that a later job was for someone else (snapshot/undo_requests.c). So a row stays
+ *   until those deletes have left the delete log.
+ *
+ * Nothing says whose messages a delete has removed. So the first command that names a row only marks it as idle, with
+ * its own log index: all deletes of the user's messages are older than that. A later command removes the row, once all
+ * older deletes of the channel are dropped and purged. A new message of the user clears the mark.
+ *
+ * The leader vouches only for the messages up to the seq in the command. All other conditions are tested here.
+ */
+#include "msg/apply/senders.h"
+
+#include <string.h>
+
+#include "msg/apply/users.h"
+
+struct sender_row {
+    struct bytes name;
+    struct row_user_channel row;
+    bool exists;
+    bool may_have_message; /* after the seq up to which the leader has read the channel */
+};
+
+/* What a command has read. */
+struct drop_plan {
+    struct sender_row *senders; /* in msg->arena; each name once */
+    uint32_t count;
+    uint64_t removable; /* see senders_find_removable */
+};
+
+/* Removing such a row would hide nothing. And a job that forgets the channels of a user needs it to find "dm-ann-bob". */
+bool sender_is_in_id(struct channel channel, struct bytes from_uid)
+{
+    return memmem(channel.id.data, channel.id.len, from_uid.data, from_uid.len) != NULL;
+}
+
+enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
+{
+    /* An unfinished FORGET has taken the name from some records, so the search below would miss them. */
+    *ret = 0;
+    if (rows.row->forgotten.record_index > state->floor.requested)
+        return OK;
+
+    /* The mark must be older than all records that the channel still has. */
+    struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
+                                                    floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
+    uint64_t removable = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
+    enum err err = store_iter_done(iter);
+
+    /* The deletes before such a mark are all at or below the floor. Unless the slot is purged up to the floor, it must be
+     * purged up to the mark. */
+    if (state->proven.purged < state->floor.index)
+        removable = MIN(removable, state->proven.purged);
+
+    if (err == OK)
+        *ret = removable;
+    return err;
+}
+
+/* ---- reading ---------------------------------------------------------------------------------- */
+
+/* Adds the rows of the command's users to the plan, and to by_name. */
+static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_drop_senders *command,
+                          struct drop_plan *plan, struct map *by_name)
+{
+    plan->senders = arena_zero(&msg->arena, command->users_count * sizeof(*plan->senders));
+    for (uint32_t i = 0; i < command->users_count; i++) {
+        struct bytes name = command->users[i];
+        if (map_find(by_name, name) != NULL || sender_is_in_id(command->channel, name))
+            continue;
+
+        struct sender_row *sender = &plan->senders[plan->count++];
+        enum err err = store_get_user_channel(msg->store, msg->snapshot, slot, name, command->channel, &sender->row);
+        if (err != OK && err != ERR_NOT_FOUND)
+            return err;
+
+        sender->name = name;
+        sender->exists = err == OK;
+        map_put(by_name, name, sender);
+    }
+    return OK;
+}
+
+/* Finds the senders of the messages after through_seq. If these are too many to read, anyone may be among them. */
+static enum err read_tail(struct msg *msg, const struct head *head, uint64_t through_seq, struct drop_plan *plan,
+                          const struct map *by_name)
+{
+    bool is_too_long = head->last_seq - through_seq > SENDERS_TAIL_MAX;
+    enum err err = OK;
+
+    if (!is_too_long && through_seq < head->last_seq) {
+        struct store_iter *iter = store_iter_messages(msg->store, msg->snapshot, head->slot, head->channel,
+                                                      through_seq + 1, head->last_seq, false);
+        for (uint64_t bytes = 0; !is_too_long && store_iter_next(iter);) {
+            const struct message_body *message = &store_iter_message(iter)->body;
+            struct sender_row *sender = map_find(by_name, message->from_uid);
+            if (sender != NULL)
+                sender->may_have_message = true;
+
+            bytes += message->payload.len;
+            is_too_long = bytes > SENDERS_TAIL_MAX_BYTES;
+        }
+        err = store_iter_done(iter);
+    }
+
+    for (uint32_t i = 0; is_too_long && i < plan->count; i++)
+        plan->senders[i].may_have_message = true;
+    return err;
+}
+
+/* Makes all reads of a command. The open batch must be empty. */
+static enum err read_plan(struct msg *msg, struct slot *slot, const struct command_drop_senders *command,
+                          struct drop_plan *ret, struct why *why)
+{
+    struct head *head;
+    *ret = (struct drop_plan){0};
+    enum err err = head_get(msg, slot, command->channel, &head, why);
+    if (err != OK || !head->exists || head->last_seq < command->through_seq)
+        return err;
+
+    struct map *by_name = map_new();
+    err = read_rows(msg, slot->id, command, ret, by_name);
+    if (err == OK)
+        err = read_tail(msg, head, command->through_seq, ret, by_name);
+    if (err == OK)
+        err = senders_find_removable(head_rows(msg, head), &slot->state, &ret->removable);
+    map_free(by_name, NULL);
+
+    return err == OK ? OK : why_set(why, err, "cannot read the senders of a channel in slot %u", slot->id);
+}
+
+enum err drop_senders_check(struct msg *reader, struct slot *slot, const struct command_drop_senders *command,
+                            struct why *why)
+{
+    enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
+    return err == OK ? read_plan(reader, slot, command, &(struct drop_plan){0}, why) : err;
+}
+
+/* ---- writing ---------------------------------------------------------------------------------- */
+
+static void mark_row(struct msg *msg, struct slot *slot, const struct entry *entry, const struct sender_row *sender)
+{
+    const struct channel channel = entry->command->drop_senders.channel;
+    struct row_user_channel row = sender->row;
+    row.is_idle = true;
+    row.idle_index = entry->index;
+
+    slot_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
+    slot_add(slot, row_user_channel_hash(slot->id, channel, sender->name, &row));
+    store_put_user_channel(msg->batch, slot->id, sender->name, channel, &row);
+
+    /* The user's next message must read the row, to clear the mark. */
+    users_forget_pair(msg, slot->id, channel, sender->name);
+}
+
+static void remove_row(struct msg *msg, struct slot *slot, struct channel channel, const struct sender_row *sender)
+{
+    slot_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
+    store_remove_user_channel(msg->batch, slot->id, sender->name, channel);
+    users_forget_pair(msg, slot->id, channel, sender->name);
+}
+
+enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    const struct command_drop_senders *command = &entry->command->drop_senders;
+    struct drop_plan plan;
+    enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
+    if (err == OK)
+        err = read_plan(msg, slot, command, &plan, why);
+    if (err != OK)
+        return err;
+
+    bool has_removed = false, lacks_row = plan.count == 0;
+    for (uint32_t i = 0; i < plan.count; i++) {
+        const struct sender_row *sender = &plan.senders[i];
+        lacks_row |= !sender->exists;
+        if (!sender->exists || sender->may_have_message)
+            continue;
+
+        if (!sender->row.is_idle) {
+            mark_row(msg, slot, entry, sender);
+        } else if (sender->row.idle_index <= plan.removable) {
+            remove_row(msg, slot, command->channel, sender);
+            has_removed = true;
+        }
+    }
+
+    /* A name leaves the Raft log with the purge that follows the removal of its row. One without a row needs its own. */
+    const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
+    if (lacks_row)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
+
+    /* Removed names are still in the tables, and a delta from an older base must replace all user rows. */
+    if (has_removed) {
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED, marker);
+        slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped, entry->index);
+    }
+    return OK;
+}

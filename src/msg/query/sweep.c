@@ -1,0 +1,323 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Plans DROP_SENDERS commands (msg/sweep.h). sweep_window.c supplies the user rows, and each channel passes three
+ * stages:
+ *
+ * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are settled without reading any
+ *    other message than the user's first one.
+ * 2. Read the channel's messages, and strike out their senders. This ends as soon as no candidate is left.
+ * 3. List those who are left in commands. Each step first reads the messages that have arrived since the last one.
+ *
+ * Every step has its own snapshot. That is enough, because a deleted message never returns, and a new one gets a higher
+ * seq than all earlier ones, even if the channel was forgotten in between.
+ */
+#include "msg/sweep.h"
+
+#include <stdlib.h>
+
+#include "msg/apply/senders.h"
+#include "msg/query/sweep_window.h"
+#include "msg/query/view.h"
+
+/* A step may do this much work. The unit is one row of an iterator. */
+enum { STEP_WORK = 4000, LOOKUP_WORK = 8, PAYLOAD_BYTES_PER_WORK = 1024 };
+
+/* The channel that the sweep is examining. */
+struct swept_channel {
+    struct buf id; /* owned; empty: there is none */
+    uint8_t type;
+    struct window_row **candidates; /* owned, with the rows */
+    uint32_t count, capacity;
+    struct map *unseen; /* owned; from_uid -> candidate, for those of whom no message was found */
+    uint64_t next_seq;  /* none of `unseen` has a message below this seq */
+    uint32_t listed;    /* the last command has covered this many candidates, from the end of the array */
+    bool is_left_out;   /* nothing can be done in this channel, or a row of it is damaged */
+};
+
+struct msg_sweep {
+    struct msg *msg; /* borrowed */
+    uint32_t slot;
+    struct sweep_window window;
+    struct swept_channel current;
+    struct bytes users[DROP_SENDERS_MAX]; /* of the last command; they point into the candidates */
+};
+
+struct step {
+    struct msg_sweep *sweep;
+    struct view view;
+    struct slot_state state;
+    struct holds holds;
+    uint64_t work;
+    struct msg_swept *ret;
+};
+
+static struct channel name_of(const struct swept_channel *channel)
+{
+    return (struct channel){channel->type, buf_bytes(&channel->id)};
+}
+
+/* Whether the next row of the window belongs to the current channel. */
+static bool has_next_row(const struct msg_sweep *sweep)
+{
+    const struct window_row *next = window_peek(&sweep->window);
+    return next != NULL && channel_is_equal(next->channel, name_of(&sweep->current));
+}
+
+static void begin_channel(struct swept_channel *channel, struct channel name)
+{
+    *channel = (struct swept_channel){.type = name.type, .unseen = map_new(), .next_seq = MSG_SEQ_MAX};
+    buf_append_bytes(&channel->id, name.id);
+}
+
+static void end_channel(struct swept_channel *channel)
+{
+    for (uint32_t i = 0; i < channel->count; i++)
+        free(channel->candidates[i]);
+    free(channel->candidates);
+    map_free(channel->unseen, NULL);
+    buf_done(&channel->id);
+    *channel = (struct swept_channel){0};
+}
+
+/* ---- stage 1: the candidates ------------------------------------------------------------------ */
+
+/* Sets *ret to whether a command might change the row. removable: see senders_find_removable. */
+static enum err is_candidate(struct step *step, const struct window_row *sender, uint64_t removable, bool *ret)
+{
+    struct view *view = &step->view;
+    const struct row_user_channel *row = &sender->row;
+    *ret = false;
+    if (sender_is_in_id(sender->channel, sender->from_uid))
+        return OK;
+
+    if (row->is_idle) {
+        *ret = row->idle_index <= removable;
+        return OK;
+    }
+
+    /* The row stays while the user's first message does. The channel row often tells that without a read. */
+    *ret = row->first_seq <= view->row.first_deleted_end;
+    if (*ret || row->first_seq > view->row.last_seq)
+        return OK;
+
+    step->work += LOOKUP_WORK;
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, row->first_seq,
+                                     &view->scratch, &(struct row_message){0});
+    *ret = err == ERR_NOT_FOUND;
+    return *ret ? OK : err;
+}
+
+static void add_candidate(struct swept_channel *channel, struct window_row *sender)
+{
+    channel->candidates =
+        alloc_grow(channel->candidates, channel->count, &channel->capacity, sizeof(struct window_row *));
+    channel->candidates[channel->count++] = sender;
+    map_put(channel->unseen, sender->from_uid, sender);
+    channel->next_seq = MIN(channel->next_seq, sender->row.first_seq);
+}
+
+static enum err choose_candidates(struct step *step)
+{
+    struct msg_sweep *sweep = step->sweep;
+    uint64_t removable = 0;
+    bool knows_removable = false;
+    enum err err = OK;
+
+    for (; err == OK && step->work < STEP_WORK && has_next_row(sweep); step->work++) {
+        struct window_row *sender = window_take(&sweep->window);
+        if (sender->row.is_idle && !knows_removable) {
+            err = senders_find_removable(view_rows(&step->view), &step->state, &removable);
+            knows_removable = true;
+            step->work += LOOKUP_WORK;
+        }
+
+        bool is_chosen = false;
+        if (err == OK)
+            err = is_candidate(step, sender, removable, &is_chosen);
+        if (is_chosen)
+            add_candidate(&sweep->current, sender);
+        else
+            free(sender);
+    }
+    return err;
+}
+
+/* ---- stage 2: the messages -------------------------------------------------------------------- */
+
+/* Reads messages from next_seq on. Sets *ret_is_at_end if it has reached the end of the channel. */
+static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
+{
+    struct swept_channel *channel = &step->sweep->current;
+    const struct view *view = &step->view;
+    struct deleted_ranges deleted;
+    deleted_ranges_open(&deleted, view_rows(view), (struct range){channel->next_seq, MSG_SEQ_MAX});
+    struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel,
+                                                  channel->next_seq, MSG_SEQ_MAX, false);
+
+    *ret_is_at_end = false;
+    while (step->work < STEP_WORK && map_count(channel->unseen) > 0) {
+        *ret_is_at_end = !deleted_ranges_next_message(&deleted, iter, &channel->next_seq);
+        if (*ret_is_at_end)
+            break;
+
+        const struct message_body *message = &store_iter_message(iter)->body;
+        (void)map_remove(channel->unseen, message->from_uid);
+        step->work += 1 + message->payload.len / PAYLOAD_BYTES_PER_WORK;
+    }
+    step->work += 2 * LOOKUP_WORK;
+
+    enum err err = store_iter_done(iter), closed = deleted_ranges_close(&deleted);
+    return err == OK ? closed : err;
+}
+
+/* ---- stage 3: the commands -------------------------------------------------------------------- */
+
+/* Lists the next candidates in a command. All messages of the step's snapshot must have been read. */
+static enum err list_candidates(struct step *step)
+{
+    struct msg_sweep *sweep = step->sweep;
+    struct swept_channel *channel = &sweep->current;
+    struct view *view = &step->view;
+    enum err err = view_load_bounds(view, NULL);
+    if (err != OK)
+        return err;
+
+    uint32_t count = 0, listed = 0;
+    while (listed < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
+        struct bytes name = channel->candidates[channel->count - ++listed]->from_uid;
+        if (map_find(channel->unseen, name) == NULL)
+            continue;
+
+        /* A job may have erased the user since the window was filled. Then the name must not enter the log again. */
+        err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
+                                     &(struct row_user_channel){0});
+        if (err == OK)
+            sweep->users[count++] = name;
+        else if (err != ERR_NOT_FOUND)
+            return err;
+    }
+
+    step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, count};
+    step->work = STEP_WORK; /* a step has one command at most */
+    channel->listed = listed;
+    if (count == 0)
+        msg_sweep_confirm(sweep);
+    return OK;
+}
+
+void msg_sweep_confirm(struct msg_sweep *sweep)
+{
+    struct swept_channel *channel = &sweep->current;
+    for (; channel->listed > 0; channel->listed--) {
+        struct window_row *sender = channel->candidates[--channel->count];
+        (void)map_remove(channel->unseen, sender->from_uid);
+        free(sender);
+    }
+}
+
+/* ---- steps ------------------------------------------------------------------------------------ */
+
+/* Continues with the stages of the current channel. */
+static enum err examine_channel(struct step *step)
+{
+    struct swept_channel *channel = &step->sweep->current;
+    struct view *view = &step->view;
+    enum err err = view_move(view, name_of(channel), NULL);
+    if (err != OK)
+        return err;
+
+    /* Without a delete, every sender still has a message. */
+    channel->is_left_out =
+        !view->exists || view->row.deleted_count == 0 || holds_covering(&step->holds, view->channel) != NULL;
+    if (channel->is_left_out)
+        return OK;
+
+    err = choose_candidates(step);
+    if (err != OK || has_next_row(step->sweep) || map_count(channel->unseen) == 0)
+        return err;
+
+    bool is_at_end;
+    err = strike_out_senders(step, &is_at_end);
+    return err == OK && is_at_end ? list_candidates(step) : err;
+}
+
+/* Examines channels until the window is empty, or the step has done its work. */
+static enum err examine_window(struct step *step)
+{
+    struct msg_sweep *sweep = step->sweep;
+    struct swept_channel *channel = &sweep->current;
+
+    while (step->work < STEP_WORK) {
+        for (; channel->is_left_out && step->work < STEP_WORK && has_next_row(sweep); step->work++)
+            free(window_take(&sweep->window));
+
+        bool has_candidates = channel->id.len > 0 && !channel->is_left_out && map_count(channel->unseen) > 0;
+        if (!has_candidates && !has_next_row(sweep)) {
+            end_channel(channel);
+            if (window_peek(&sweep->window) == NULL) {
+                step->ret->is_done = !window_advance(&sweep->window);
+                return OK;
+            }
+            begin_channel(channel, window_peek(&sweep->window)->channel);
+        }
+
+        /* A row that cannot be read may be a message of any candidate. So damage leaves the whole channel alone. */
+        enum err err = channel->is_left_out ? OK : examine_channel(step);
+        if (err == ERR_CORRUPT)
+            channel->is_left_out = step->ret->has_damage = true;
+        else if (err != OK)
+            return err;
+        step->work += LOOKUP_WORK;
+    }
+    return OK;
+}
+
+static enum err examine(struct msg_sweep *sweep, struct msg_swept *ret)
+{
+    struct step step = {.sweep = sweep, .ret = ret};
+    enum err err = view_open_slot(sweep->msg, sweep->slot, &step.view, NULL);
+    if (err != OK)
+        return err;
+    ret->applied_index = step.view.applied.index;
+
+    struct arena arena;
+    arena_init(&arena);
+    err = slot_read_state(step.view.store, step.view.snapshot, sweep->slot, &step.state, NULL);
+    if (err == OK)
+        err = view_read_holds(&step.view, &arena, &step.holds, NULL);
+    if (err == OK)
+        err = examine_window(&step);
+
+    arena_done(&arena);
+    view_close(&step.view);
+    return err;
+}
+
+enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct why *why)
+{
+    *ret = (struct msg_swept){0};
+    sweep->current.listed = 0;
+
+    enum err err = sweep->window.is_filled ? examine(sweep, ret)
+                                           : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);
+    return err == OK ? OK : why_set(why, err, "cannot read the senders of slot %u", sweep->slot);
+}
+
+struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window)
+{
+    assert(window >= 1);
+    struct msg_sweep *sweep = alloc_zero(sizeof(*sweep));
+    sweep->msg = msg;
+    sweep->slot = slot;
+    sweep->window.rows_max = window;
+    return sweep;
+}
+
+void msg_sweep_free(struct msg_sweep *sweep)
+{
+    if (sweep == NULL)
+        return;
+    end_channel(&sweep->current);
+    window_done(&sweep->window);
+    free(sweep);
+}

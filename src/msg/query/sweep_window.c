@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads the index of users channel by channel, with bounded memory.
+ *
+ * The keys of the index begin with the user. So one pass reads all of it, and keeps a "window": the lowest rows in the
+ * order of channel and user that no earlier window has had. A heap with the highest row on top tells which row to drop
+ * when a lower one is found. It also returns the rows in order afterwards, so no step has to sort them all.
+ */
+#include "msg/query/sweep_window.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+
+/* Windows grow so that a slot needs only about this many passes. Otherwise the cost would be quadratic. */
+enum { PASSES = 16 };
+
+static struct window_row *copy_row(const struct window_row *row)
+{
+    const struct bytes id = row->channel.id, from_uid = row->from_uid;
+    struct window_row *copy = alloc_zero(sizeof(*copy) + id.len + from_uid.len);
+    memcpy(copy->names, id.data, id.len);
+    memcpy(copy->names + id.len, from_uid.data, from_uid.len);
+
+    copy->channel = (struct channel){row->channel.type, bytes_of(copy->names, id.len)};
+    copy->from_uid = bytes_of(copy->names + id.len, from_uid.len);
+    copy->row = row->row;
+    return copy;
+}
+
+static void keep_copy(struct window_row **place, const struct window_row *row)
+{
+    free(*place);
+    *place = copy_row(row);
+}
+
+static bool is_below(const struct window_row *a, const struct window_row *b)
+{
+    if (a->channel.type != b->channel.type)
+        return a->channel.type < b->channel.type;
+    int order = bytes_compare(a->channel.id, b->channel.id);
+    return (order != 0 ? order : bytes_compare(a->from_uid, b->from_uid)) < 0;
+}
+
+/* ---- the heap --------------------------------------------------------------------------------- */
+
+static void push(struct sweep_window *window, struct window_row *row)
+{
+    window->heap = alloc_grow(window->heap, window->count, &window->capacity, sizeof(struct window_row *));
+
+    uint32_t at = window->count++;
+    for (; at > 0 && is_below(window->heap[(at - 1) / 2], row); at = (at - 1) / 2)
+        window->heap[at] = window->heap[(at - 1) / 2];
+    window->heap[at] = row;
+}
+
+const struct window_row *window_peek(const struct sweep_window *window)
+{
+    return window->count == 0 ? NULL : window->heap[0];
+}
+
+struct window_row *window_take(struct sweep_window *window)
+{
+    assert(window->count > 0);
+    struct window_row **heap = window->heap;
+    struct window_row *top = heap[0], *last = heap[--window->count];
+
+    /* Move the gap down to where the last row fits. */
+    uint32_t at = 0;
+    for (uint32_t child = 1; child < window->count; at = child, child = 2 * at + 1) {
+        if (child + 1 < window->count && is_below(heap[child], heap[child + 1]))
+            child++;
+        if (!is_below(last, heap[child]))
+            break;
+        heap[at] = heap[child];
+    }
+    heap[at] = last;
+    return top;
+}
+
+/* ---- passes ----------------------------------------------------------------------------------- */
+
+static void offer(struct sweep_window *window, const struct window_row *row)
+{
+    if (window->after != NULL && !is_below(window->after, row))
+        return;
+
+    if (window->count == window->rows_max) {
+        window->has_more = true;
+        if (!is_below(row, window_peek(window)))
+            return;
+        free(window_take(window));
+    }
+    push(window, copy_row(row));
+}
+
+enum err window_fill(struct sweep_window *window, struct store *store, uint32_t slot, uint32_t limit)
+{
+    assert(!window->is_filled);
+    const struct window_row first = {0}, *from = window->read == NULL ? &first : window->read;
+    struct store_iter *iter = store_iter_users_after(store, NULL, slot, from->from_uid, from->channel);
+
+    uint32_t count = 0;
+    while (count < limit && store_iter_next(iter)) {
+        struct window_row row = {.channel = store_iter_channel(iter)};
+        row.row = *store_iter_user_channel_row(iter, &row.from_uid);
+        offer(window, &row);
+        if (++count == limit)
+            keep_copy(&window->read, &row);
+    }
+    enum err err = store_iter_done(iter);
+
+    window->read_count += count;
+    window->is_filled = err == OK && count < limit;
+    if (window->is_filled && window->has_more)
+        keep_copy(&window->after, window_peek(window));
+    return err;
+}
+
+bool window_advance(struct sweep_window *window)
+{
+    assert(window->is_filled);
+    assert(window->count == 0);
+    if (!window->has_more)
+        return false;
+
+    window->rows_max = (uint32_t)MIN(MAX(window->read_count / PASSES, window->rows_max), UINT32_MAX / 4);
+    free(window->read);
+    window->read = NULL;
+    window->read_count = 0;
+    window->is_filled = window->has_more = false;
+    return true;
+}
+
+void window_done(struct sweep_window *window)
+{
+    for (uint32_t i = 0; i < window->count; i++)
+        free(window->heap[i]);
+    free(window->heap);
+    free(window->after);
+    free(window->read);
+}
