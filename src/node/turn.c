@@ -119,6 +119,7 @@ void node_turn(struct node *node)
     catchup_run(node);
     expiry_turn(node);
     delete_jobs_turn(node);
+    sender_sweep_turn(node);
     ready_report_commits(node);
     ready_run(node);
     if (node->is_failed)

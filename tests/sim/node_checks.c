@@ -407,6 +407,8 @@ void check_written(struct machine *machine)
         read_durable(machine, slot);
         note_overwritten(machine, slot);
         check_purged(machine, slot);
+        if (has_dropped_senders(machine, slot) && !has_marker(machine, slot) && !machine->history->is_damaged)
+            check_senders(machine, slot);
     }
     peek_end(machine, peek);
 }
@@ -533,6 +535,7 @@ static void check_rows(struct machine *machine, slot_id slot)
         arena_done(&arena);
     }
     check_delete_log(machine, slot, check.applied_index);
+    check_senders(machine, slot);
     witness_check_forgotten(world->sim->witness, machine->store, slot, check.applied_index);
     witness_check_consumers(world->sim->witness, machine->msg, slot, check.applied_index);
 }

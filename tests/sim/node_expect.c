@@ -248,6 +248,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_last(world, machine, words);
     if (strcmp(what, "logged") == 0)
         return expect_logged(world, machine, words);
+    if (strcmp(what, "sender") == 0)
+        return expect_sender(world, machine, words);
     if (strcmp(what, "floor") == 0)
         return expect_floor(world, machine, words);
     struct raft_status status;

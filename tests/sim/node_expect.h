@@ -19,6 +19,8 @@ bool world_restart_all(struct world *world);
 /* rolling [down=MS] [kill=1]: all faults end. Then each member is restarted as soon as all are ready. (node_rolling.c) */
 enum step verb_rolling(struct world *world, const struct words *words);
 enum step expect_ready(struct world *world, const struct words *words); /* expect ready N [no] */
+/* expect sender N channel user active|idle|none: the user's row in N's own store. (node_senders.c) */
+enum step expect_sender(struct world *world, struct machine *machine, const struct words *words);
 bool world_heal_all(struct world *world); /* ends all faults, and starts all nodes; false: one does not start */
 /* Ends all faults, then checks that a consistency check finds a new one. */
 enum step verb_audit(struct world *world, const struct words *words);

@@ -204,6 +204,9 @@ static bool has_late_work(struct world *world, struct why *why)
     for (slot_id slot = 0; slot < world->slots; slot++)
         if (!world_is_stuck(world, slot) && has_late_proof(world, slot))
             return late(why, "I89: slot %u does not record what all nodes have applied or purged", slot);
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (!world_is_stuck(world, slot) && has_late_sender(world, slot))
+            return late(why, "I111: slot %u keeps the name of a sender who has no message left", slot);
     for (node_id id = 1; id <= world->nodes; id++) {
         if (!machine_is_live(&world->machines[id]))
             return late(why, "I39: node %llu does not stay up", LLU(id));

@@ -36,6 +36,7 @@ struct slot_history {
         raft_index purged[PURGE_SCOPES], floor;        /* floor: the highest one of the delete log so far */
         struct row_purge_marker earlier[PURGE_SCOPES]; /* one of the purges so far */
     } reported;                                        /* what the node would answer to a client */
+    uint64_t senders_dropped;                          /* STORE_SLOT_SENDERS_DROPPED, as last seen */
     bool amnesia, installing, quarantined;
 };
 

@@ -172,6 +172,7 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, co
         if (job != NULL && !job->has_ended) {
             check_gone(witness, slot, job);
             end(witness, slot, index, job);
+            job->is_done = true;
             tally_add(&witness->world->sim->events, "USER_DELETED", 1);
         }
         break;

@@ -508,6 +508,8 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
         witness_apply_consumer(witness, slot, index, &command->consumer);
     else if (command->kind == COMMAND_PROOF)
         check_proof(witness->world, slot, &command->proof);
+    else if (command->kind == COMMAND_DROP_SENDERS)
+        witness_apply_drop_senders(witness, slot, &command->drop_senders);
     else if (command->kind == COMMAND_RULES)
         witness_apply_rules(witness, slot, index, &command->rules);
 }

@@ -59,6 +59,7 @@ struct witness_job {
     struct selection selection;
     uint64_t fence; /* it covers the messages of earlier entries */
     bool has_ended, blocks, erases;
+    bool is_done; /* it has ended, and no hold has stopped it */
 };
 
 /* A delete or an edit with `erase`, or the end of such a job. */
@@ -187,6 +188,12 @@ void witness_note_held(struct witness_slot *slot, uint64_t index); /* call it be
 bool witness_refuses_for_hold(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
 void witness_check_held_job(struct witness *witness, slot_id slot, const struct witness_job *job,
                             uint64_t counted); /* I96 */
+/* node_senders.c */
+void check_senders(struct machine *machine, slot_id slot);       /* I110; the replica must be complete */
+bool has_dropped_senders(struct machine *machine, slot_id slot); /* since the last call */
+bool has_late_sender(struct world *world, slot_id slot);         /* I111 */
+void witness_apply_drop_senders(struct witness *witness, slot_id slot,
+                                const struct command_drop_senders *command); /* I112 */
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

@@ -1075,7 +1075,7 @@ static const struct generator generator = {
     .last = draw_last,
     .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
             "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED "
-            "legal-hold HOLD_REFUSED JOB_HELD "
+            "legal-hold HOLD_REFUSED JOB_HELD SENDERS_NAMED SENDERS_DROPPED "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
             "backup differential restore fail-write fail-sync fail-promise fail-read damage "

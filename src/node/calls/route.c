@@ -19,6 +19,10 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
+        uint8_t kind = command_kind_of(blob_bytes(payload));
+        if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
+            group->last_name_removal = ret_pos->index;
+
         space_take(group->node, payload->len);
         group_keep_payload(group, payload);
         group_dirty(group);

@@ -55,6 +55,8 @@ struct group {
     /* After a restart, the log is applied again. The node is ready when this index is applied. It decreases if the end
      * of the log is replaced. */
     raft_index last_at_start;
+    /* On a leader that sweeps the slot (upkeep/sender_sweep.c): no later entry is a DELETE_JOB or a FORGET. */
+    raft_index last_name_removal;
     /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
      * meanwhile */
     bool is_restored;

@@ -56,6 +56,7 @@ struct upkeep {
     struct expiry *expiry;             /* owned, expiry.c */
     struct rule_copies *rule_copies;   /* owned, rule_copies.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
+    struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
     uint32_t next;                     /* the slot that upkeep_second handles next */
     uint64_t entries_bytes;            /* total size of the entries in the logs of all slots */
 };
@@ -83,6 +84,10 @@ struct consumer_lag *consumer_lag_new(void);
 void consumer_lag_free(struct consumer_lag *lag); /* no call and no background work may be open */
 void consumer_lag_second(struct node *node);
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
+
+struct sender_sweep *sender_sweep_new(uint32_t slots);
+void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be open */
+void sender_sweep_second(struct node *node);
 
 /* Periodic work for one slot. Each function is called at most once per second for a slot. */
 void raft_log_second(struct group *group, uint64_t now_ms);

@@ -19,6 +19,7 @@ struct upkeep *upkeep_new(uint32_t slots)
     upkeep->expiry = expiry_new(slots);
     upkeep->rule_copies = rule_copies_new(slots);
     upkeep->consumer_lag = consumer_lag_new();
+    upkeep->sender_sweep = sender_sweep_new(slots);
     return upkeep;
 }
 
@@ -30,6 +31,7 @@ void upkeep_free(struct upkeep *upkeep)
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
     consumer_lag_free(upkeep->consumer_lag);
+    sender_sweep_free(upkeep->sender_sweep);
     free(upkeep->slots);
     free(upkeep);
 }
@@ -74,6 +76,7 @@ void upkeep_second(struct node *node)
     expiry_second(node);
     rule_copies_second(node);
     consumer_lag_second(node);
+    sender_sweep_second(node);
 }
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)

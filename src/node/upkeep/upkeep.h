@@ -5,6 +5,7 @@
  *   delete_log_collection.c  old records of the delete log
  *   expiry.c                 messages beyond their ttl or the limits of their channel
  *   dedup_generation.c       old records of client_msg_no
+ *   sender_sweep.c           the names of senders who have no message left in a channel
  *
  * consumer_lag.c measures the lag of consumers. rule_copies.c copies the retention rules to all slots. current.c
  * records when each replica was last up to date. Thread: loop. */
@@ -64,5 +65,8 @@ void delete_log_collect(struct group *group, struct node_call *call); /* NODE_CA
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
 void expiry_turn(struct node *node);
+
+/* ---- the names of senders -------------------------------------------------------------------- */
+void sender_sweep_turn(struct node *node);
 
 #endif

@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Removes the names of senders who have no message left in a channel (msg/apply/senders.c has the rules).
+ *
+ * The leader of a slot sweeps it once in each erasure.deadline. A node sweeps one slot at a time, in short steps that
+ * take turns with those of expiry and of delete jobs. A sweep that is interrupted begins again.
+ *
+ * The commands put names into the Raft log. None may follow the entry that has erased its name, because the certificate
+ * of that erasure does not wait for later entries. So a command is proposed only if its rows were read after the last
+ * DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and finds which rows are left. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/hash.h"
+#include "msg/sweep.h"
+#include "node/calls/calls.h"
+#include "node/disk/background.h"
+#include "node/health/fail.h"
+#include "node/limits.h"
+#include "node/state/clock.h"
+#include "node/upkeep/state.h"
+
+/* After this many commands, the sweep waits until they are applied. A send then waits behind no more than these. */
+enum { UNAWAITED_MAX = 4 };
+
+struct swept_slot {
+    /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots are
+     * not due together, and a node that restarts at the same time each day does not always miss the same one. */
+    uint64_t shift;
+    uint64_t period;    /* in which the last complete sweep began, or in which this node started */
+    raft_index applied; /* when that sweep began; 0: there was none, or it has met damage */
+};
+
+struct sender_sweep {
+    struct swept_slot *slots; /* owned */
+    bool has_periods;         /* `shift` and `period` are set */
+    slot_id slot;             /* of the current sweep, or of the last one */
+
+    struct msg_sweep *steps;  /* owned; NULL: no sweep is running */
+    raft_term term;           /* in which it began */
+    struct swept_slot result; /* replaces the slot's entry when the sweep is complete */
+    raft_index awaited;       /* the next step waits until this entry is applied */
+    uint32_t unawaited;       /* the commands that were proposed since that entry */
+    uint64_t retry_ms;        /* after a refused proposal, the next step waits for this time */
+
+    /* While is_busy, the background thread owns `steps` and the fields below. */
+    bool is_busy;
+    struct node_background_job job;
+    struct msg_swept found;
+    enum err err;
+    struct why why;
+};
+
+static bool may_sweep(const struct group *group)
+{
+    return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
+}
+
+/* Whether the sweep can continue. In another term, an install may have replaced the rows that it has read. */
+static bool is_valid(const struct sender_sweep *sweep, const struct group *group)
+{
+    return may_sweep(group) && raft_current_term(group->raft) == sweep->term;
+}
+
+static void end_sweep(struct sender_sweep *sweep)
+{
+    msg_sweep_free(sweep->steps);
+    sweep->steps = NULL;
+}
+
+/* ---- which slot is due ----------------------------------------------------------------------- */
+
+static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
+{
+    uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);
+    return (node_time_ms(node) + slot->shift % length_ms) / length_ms;
+}
+
+static void begin_sweep(struct sender_sweep *sweep, struct group *group)
+{
+    const struct swept_slot *slot = &sweep->slots[group->slot];
+    struct raft_status status;
+    raft_status(group->raft, &status);
+
+    sweep->slot = group->slot;
+    sweep->steps = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
+    sweep->term = raft_current_term(group->raft);
+    sweep->result = (struct swept_slot){slot->shift, current_period(group->node, slot), group->applied};
+    sweep->awaited = 0;
+    sweep->unawaited = 0;
+
+    /* Any entry that an earlier leader has left in the log may remove names. */
+    group->last_name_removal = status.last.index;
+}
+
+/* Begins to sweep the next slot that is due, if there is one. */
+static void begin_next(struct node *node, struct sender_sweep *sweep)
+{
+    for (uint32_t i = 1; i <= node->groups_count; i++) {
+        struct group *group = &node->groups[(sweep->slot + i) % node->groups_count];
+        const struct swept_slot *slot = &sweep->slots[group->slot];
+
+        /* Only a log entry can make a row idle, or ready for its removal. */
+        if (may_sweep(group) && group->applied != slot->applied && current_period(node, slot) != slot->period) {
+            begin_sweep(sweep, group);
+            return;
+        }
+    }
+}
+
+void sender_sweep_second(struct node *node)
+{
+    struct sender_sweep *sweep = node->upkeep->sender_sweep;
+    if (!time_is_known(node))
+        return;
+
+    for (uint32_t i = 0; !sweep->has_periods && i < node->groups_count; i++) {
+        struct swept_slot *slot = &sweep->slots[i];
+        slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node));
+        slot->period = current_period(node, slot);
+    }
+    sweep->has_periods = true;
+
+    if (sweep->steps == NULL)
+        begin_next(node, sweep);
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static struct command command_of(const struct sender_sweep *sweep)
+{
+    return (struct command){.kind = COMMAND_DROP_SENDERS, .drop_senders = sweep->found.command};
+}
+
+/* Thread: background */
+static void step_run(struct node_background_job *job)
+{
+    struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
+    sweep->err = msg_sweep_step(sweep->steps, &sweep->found, &sweep->why);
+    if (sweep->err != OK || sweep->found.command.users_count == 0)
+        return;
+
+    const struct command command = command_of(sweep);
+    sweep->err = upkeep_check_command(&job->node->groups[sweep->slot], &command, &sweep->why);
+}
+
+/* If the command is not proposed, the next step makes it again. */
+static void propose(struct sender_sweep *sweep, struct group *group)
+{
+    if (sweep->found.applied_index < group->last_name_removal) {
+        sweep->awaited = group->last_name_removal;
+        return;
+    }
+
+    const struct command command = command_of(sweep);
+    struct raft_pos pos;
+    if (route_propose_own(group, &command, &pos) != OK) {
+        sweep->retry_ms = group->node->now_ms + NODE_SECOND_MS;
+        return;
+    }
+
+    msg_sweep_confirm(sweep->steps);
+    if (++sweep->unawaited == UNAWAITED_MAX) {
+        sweep->awaited = pos.index;
+        sweep->unawaited = 0;
+    }
+}
+
+static void step_done(struct node_background_job *job)
+{
+    struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
+    struct group *group = &job->node->groups[sweep->slot];
+    sweep->is_busy = false;
+
+    if (sweep->err == ERR_DISK_FAILED)
+        node_fail(job->node, sweep->err, sweep->why.text);
+    if (sweep->err == ERR_DISK_FAILED || !is_valid(sweep, group)) {
+        end_sweep(sweep);
+        return;
+    }
+
+    /* What the damage hides is left for the next period, even if nothing is applied until then. */
+    if (sweep->err != OK || sweep->found.has_damage) {
+        sweep->result.applied = 0;
+        damage_found(job->node, group->slot);
+    }
+
+    if (sweep->err != OK || sweep->found.is_done) {
+        sweep->slots[sweep->slot] = sweep->result;
+        end_sweep(sweep);
+        begin_next(job->node, sweep);
+    } else if (sweep->found.command.users_count > 0 && is_valid(sweep, group)) {
+        propose(sweep, group);
+    }
+}
+
+static void step_forget(struct node_background_job *job)
+{
+    CONTAINER_OF(job, struct sender_sweep, job)->is_busy = false;
+}
+
+void sender_sweep_turn(struct node *node)
+{
+    struct sender_sweep *sweep = node->upkeep->sender_sweep;
+    if (sweep->steps == NULL || sweep->is_busy || node->is_failed || node->was_drained)
+        return;
+
+    const struct group *group = &node->groups[sweep->slot];
+    if (!is_valid(sweep, group)) {
+        end_sweep(sweep);
+    } else if (group->applied >= sweep->awaited && node->now_ms >= sweep->retry_ms) {
+        sweep->is_busy = true;
+        background_submit(node, &sweep->job);
+    }
+}
+
+struct sender_sweep *sender_sweep_new(uint32_t slots)
+{
+    struct sender_sweep *sweep = alloc_zero(sizeof(*sweep));
+    sweep->slots = alloc_array(slots, sizeof(*sweep->slots));
+    sweep->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
+    return sweep;
+}
+
+void sender_sweep_free(struct sender_sweep *sweep)
+{
+    end_sweep(sweep);
+    free(sweep->slots);
+    free(sweep);
+}
