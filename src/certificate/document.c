@@ -315,7 +315,7 @@ uint32_t certificate_list_remains(const struct certificate *certificate, const c
     ret[count++] = "The name of a user remains while any block of that user exists.";
     if (job != NULL && job->selection.forget_channels)
         ret[count++] = "The names of channels that still have messages remain, and of those in which the user wrote "
-                       "only before an earlier job.";
+                       "only before an earlier job, or only messages whose deletes have left the delete log.";
     else /* even if the delete record no longer has the channel's name, the files can still contain it */
         ret[count++] = "The names of the channels can remain.";
     if (first->removed_count > 0)
