@@ -24,7 +24,6 @@ PROBES = {  # their cost must not grow
     "send": ("POST", "/v1/channels/3/probe/messages", {"payload": "probe", "from_uid": "probe", "ttl": "1h"}),
 }
 PROBE_REQUESTS = 30
-NAMES_STAY = "the name of a sender leaves the files when all her messages have expired"
 
 
 def shortened(found):
@@ -91,9 +90,8 @@ class Auditor:
         # The message of a guest expires within a day, a hold lasts 33, and the delete log keeps its records for 30.
         guests = {mark: path for mark, path in found.items() if "guest" in mark}
         if self.life.today > 80:
-            with self.life.known_fault(NAMES_STAY):
-                left = self.graves.overdue(guests, (), 70 * DAY)
-                check(not left, f"files have {len(left)} such names")
+            left = self.graves.overdue(guests, (), 70 * DAY)
+            check(not left, f"files have the names of guests whose messages have expired: {shortened(left)}")
 
     def check_copies(self):
         """The phones and the indexes are up to date, so their files have no deleted text."""

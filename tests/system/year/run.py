@@ -23,7 +23,7 @@ from tests.system.clients.drivers import need
 from tests.system.clients.packages import compile_typescript
 
 from . import chapters, test_checks
-from .audit import NAMES_STAY, Auditor
+from .audit import Auditor
 from .faults import Faults
 from .machines import Site, localized
 from .model import DAY, LIMIT_S, Graves
@@ -293,8 +293,6 @@ class Life:
         never = [name for name in MUST_HAPPEN if not self.counts()[name]]
         check(not never, f"never happened: {never}")
         grown = self.auditor.trends.grown(self.started_on)
-        with self.known_fault(NAMES_STAY):
-            check("rows: user_channel" not in grown, grown.pop("rows: user_channel", ""))
         check(not grown, "; ".join(grown.values()))
 
     def report(self):
