@@ -163,6 +163,11 @@ class Story:
         self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")
         wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
 
+    def lose_sender(self, name):
+        """Deletes the only message of a user. The sweep then marks that user's row as idle."""
+        path = self.fill(name, {"payload": "gone", "from_uid": "guest"})
+        self.ask("DELETE", f"{path}/messages/{self.first(path)}")
+
     def first(self, path):
         return self.ask("GET", path + "/messages")["messages"][0]["message_seq"]
 
@@ -187,6 +192,16 @@ class Story:
         text = retry(lambda: lethectl(self.node, "certificate", "get", name), PATIENCE, f"the certificate of {name}")
         with open(out, "w", encoding="utf-8") as file:
             file.write(text)
+
+
+def sweep(cluster):
+    """Makes the leaders look for senders without messages. Another deadline begins a new period of sweeps."""
+    for node in cluster.nodes:
+        erasure = node.settings.setdefault("erasure", {})
+        erasure["deadline"] = "25h" if erasure.get("deadline", "24h") == "24h" else "24h"
+        node.write_config()
+        node.reload("configuration reloaded")
+    time.sleep(3)  # no request shows a sweep
 
 
 def record(node, questions):
@@ -216,7 +231,17 @@ def first_life(site, story, out, sample):
     story.node = site.start(old)
     story.store("a")
     story.change("a")
+
+    # The row of a sender goes when her delete is purged, and has left the delete log.
+    name = next(name for name in (f"left-{i}" for i in range(99)) if slot_of(name, SLOTS) == 1)
+    story.lose_sender(name)
+    sweep(old)
+    path = story.fill(name, "gone")
+    erased = story.ask("DELETE", f"{path}/messages/{story.first(path)}?erase=1")
+    story.certificate(erased["delete_id"], os.path.join(site.folder, "certificate"))
     story.ask("POST", "/v1/admin/delete-log:collect", {"force_floor": True, "slot": 1})
+    sweep(old)
+
     story.store("b")
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the differential backup has this
@@ -273,6 +298,8 @@ def second_life(site, story, cluster, out, sample):
     story.store("f")
     story.change("f")
     story.expire()
+    story.lose_sender("left")
+    sweep(cluster)
     story.job("/v1/admin/checks", {})
     lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
     sample["cluster"] = record(one, readers + story.questions() + retries("e", "f"))
