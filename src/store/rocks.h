@@ -208,6 +208,11 @@ MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes,
 MUST_USE enum err rocks_test_purge(struct rocks *rocks, struct why *why);
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
+/* Every table stays open. So tables grow with the store, and take at most half of the 65,536 descriptors that a node
+ * should have. */
+enum { ROCKS_TABLES_MAX = 32768 };
+/* Returns the size of tables for purges, in a store whose tables have all_bytes together. */
+uint64_t rocks_levels_table_bytes(uint64_t all_bytes);
 void rocks_levels_init(struct rocks *rocks);
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
 uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */

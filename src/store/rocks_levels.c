@@ -31,13 +31,21 @@ enum {
     STEP_OVERLAP_TABLES = 8
 };
 
-static uint64_t table_bytes_for_purges(struct rocks *rocks)
+uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 {
-    uint64_t all_bytes = rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size");
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
+
+    /* RocksDB ends many tables early, at a border of the next level. On average they have just over half of their size. */
+    while (all_bytes / (table_bytes / 2) > ROCKS_TABLES_MAX)
+        table_bytes *= 2;
     return table_bytes;
+}
+
+static uint64_t table_bytes_for_purges(struct rocks *rocks)
+{
+    return rocks_levels_table_bytes(rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size"));
 }
 
 static struct rocks_levels levels_for_purges(struct rocks *rocks, bool takes_steps)
@@ -62,7 +70,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     char digits[ARRAY_LEN(names)][24];
     const char *values[ARRAY_LEN(names)];
     if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
- levels.overlap_bytes == rocks->levels.overlap_bytes)
+        levels.overlap_bytes == rocks->levels.overlap_bytes)
         return;
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);

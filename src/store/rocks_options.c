@@ -11,6 +11,9 @@
  *
  * atomic_flush is off: it can lose data in version 7.8, and the write-ahead log already keeps batches whole.
  *
+ * max_open_files is unlimited: if version 7.8 cannot open a table during a scan, it skips the rest of that level without an
+ * error, and deleted rows would be back. rocks_levels.c limits the number of tables instead.
+ *
  * allow_fallocate is off, or each new file would take up to 35 MiB at once, even on a nearly full disk.
  *
  * delete_obsolete_files_period_micros is 0, or the tables of an aborted compaction would stay for six hours.

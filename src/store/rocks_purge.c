@@ -91,7 +91,8 @@ static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *fil
 
 /* Appends `range` to `parts`, cut at first keys of tables after each part_bytes. `starts` has the tables of the last level that begin after
  * range->start, in order. Returns how many of them begin inside the range. */
-static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count, uint64_t part_bytes, struct store_purge *parts)
+static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
+                             uint64_t part_bytes, struct store_purge *parts)
 {
     struct bytes from = range->start;
     uint64_t bytes = 0;

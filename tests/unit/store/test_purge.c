@@ -515,6 +515,19 @@ START_TEST(a_table_with_unreadable_range_tombstones_is_not_taken_for_clean)
 END_TEST
 
 /* With the sizes for writes, this store would have one level below level 0, and each purge would rewrite all of it. */
+/* sizing.md has these numbers. */
+START_TEST(tables_for_purges_grow_with_the_store)
+{
+    const uint64_t gb = 1000 * 1000 * 1000;
+    ck_assert_uint_eq(rocks_levels_table_bytes(0), 1 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(9 * gb), 4 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(100 * gb), 8 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(1000 * gb), 64 << 20);
+    for (uint64_t bytes = gb; bytes < 100000 * gb; bytes += bytes / 4)
+        ck_assert_uint_le(2 * bytes / rocks_levels_table_bytes(bytes), ROCKS_TABLES_MAX);
+}
+END_TEST
+
 START_TEST(purges_beside_few_writes_rewrite_little)
 {
     enum { PURGES = 5, STORE_KIB = 48 << 10 };
@@ -904,6 +917,7 @@ Suite *suite_purge(void)
     tcase_add_loop_test(tests, a_replaced_row_is_compacted_only_if_a_table_has_it, 0, NAME_PLACES);
     tcase_add_test(tests, a_purge_rewrites_only_the_tables_with_garbage);
     tcase_add_loop_test(tests, a_table_with_unreadable_range_tombstones_is_not_taken_for_clean, 0, DAMAGES);
+    tcase_add_test(tests, tables_for_purges_grow_with_the_store);
     tcase_add_test(tests, purges_beside_few_writes_rewrite_little);
     tcase_add_test(tests, an_automatic_compaction_does_not_carry_rows_away_from_a_purge);
     tcase_add_loop_test(tests, the_key_of_a_removed_row_does_not_stay_in_an_upper_level, 0, 2);
