@@ -3343,7 +3343,9 @@ components:
             so that a late retry cannot bring a replaced payload back.
         erase:
           type: boolean
-          description: Purges the old payload now, not within `erasure.deadline`.
+          description: >-
+            Purges the old payload now, not within `erasure.deadline`. To repeat an edit that lacked `erase` makes
+            another version with the same payload, and purges both earlier ones.
         reason:
           type: string
           minLength: 0

@@ -94,8 +94,6 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
                 raft_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
-            if (entry->result->kind == COMMAND_EDIT && entry->result->edited.duplicate)
-                purge_reread(group); /* it has no record, but may have `erase` */
             if (entry->result->kind == COMMAND_DELETE_JOB)
                 delete_job_changed(group, entry->index, entry->payload);
             if (entry->result->kind == COMMAND_PROOF)

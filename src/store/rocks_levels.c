@@ -25,9 +25,9 @@ enum {
     /* Small tables are cheap to rewrite, but each compaction also writes a MANIFEST that lists all tables. The sum of
      * both is lowest if the size of a table is about the square root of this number times the size of all tables. */
     MANIFEST_WEIGHT = 1024,
-    /* In a purge that takes steps: the tables of one step, and of one compaction. A step also rewrites about as many
-     * tables beside its range as a compaction has. So the waste is lowest if the second number is the root of the first. */
-    STEP_TABLES = 64,
+    /* In a purge that takes steps: the tables of one step, and of one compaction. A compaction writes one table twice,
+     * and a step writes those of about one compaction twice. Longer steps would waste less, but erasures wait for them. */
+    STEP_TABLES = 192,
     STEP_OVERLAP_TABLES = 8
 };
 

@@ -8,6 +8,7 @@ from .erasure_stores import ROOMS, ROOMS_OF_USER
 from .erasures import COMPARISONS, PERIOD_S, RATE, RECENT_S
 
 PURGES_IN_DEADLINE = 2  # a routine purge is due after half of erasure.deadline
+QUIET_CHAT = ("chat_none", "chat_between", "chat_before_forget")
 
 
 class NotMeasured(Exception):
@@ -34,8 +35,15 @@ def cost(run, name):
     return f"{mb_of_erasure(run, name):,.0f}; {run[name]['wait_s']:.1f}"
 
 
-def p99(run, name, quiet):
-    return f"{run[name]['p99_ms']:.1f} ({run[name]['p99_ms'] / run[quiet]['p99_ms']:.1f} x)"
+def quiet_p99_ms(run, name):
+    """The p99 of the same workload without erasures and purges. The first phase of the real chat can still be slow from
+    the new rule, which would flatter all others. So the best of its quiet phases counts."""
+    names = QUIET_CHAT if name.startswith(("chat", "routine")) else ("none",)
+    return min(run[quiet]["p99_ms"] for quiet in names if quiet in run or quiet == names[0])
+
+
+def p99(run, name):
+    return f"{run[name]['p99_ms']:.1f} ({run[name]['p99_ms'] / quiet_p99_ms(run, name):.1f} x)"
 
 
 def loads(run, *names):
@@ -63,7 +71,7 @@ RATIOS = {
         f"{run['routine_user']['wait_s'] / run['chat_user']['wait_s']:.1f} x"
     ),
     "p99 of sends in the real chat: with erasures / without": lambda run: (
-        f"{run['chat_user']['p99_ms'] / run['chat_none']['p99_ms']:.1f} x"
+        f"{run['chat_user']['p99_ms'] / quiet_p99_ms(run, 'chat_user'):.1f} x"
     ),
     "bytes of the routine purges within one `erasure.deadline` / the tables": lambda run: (
         f"{PURGES_IN_DEADLINE * extra_mb(run, 'routine') / (1000 * run['routine']['before']['gb']):.1f} x"
@@ -76,8 +84,8 @@ PLAIN = {
         f"{extra_mb(run, 'first'):,.0f}"
     ),
     "p99 of sends without erasures, ms": lambda run: f"{run['none']['p99_ms']:.1f}",
-    "while messages are erased": lambda run: p99(run, "message", "none"),
-    "while users are erased": lambda run: p99(run, "user", "none"),
+    "while messages are erased": lambda run: p99(run, "message"),
+    "while users are erased": lambda run: p99(run, "user"),
     "load average of the machine in these phases": lambda run: loads(run, "none", "message", "user"),
 }
 REAL_CHAT = {
@@ -88,8 +96,8 @@ REAL_CHAT = {
         f"{cost(run, 'chat_rare')} (after {stretch_s(run)} s)"
     ),
     "a rare erasure that also forgets the user's rooms": lambda run: cost(run, "chat_forget"),
-    "p99 of sends without erasures, ms": lambda run: f"{run['chat_none']['p99_ms']:.1f}",
-    "while users are erased": lambda run: p99(run, "chat_user", "chat_none"),
+    "p99 of sends without erasures, ms": lambda run: f"{quiet_p99_ms(run, 'chat_user'):.1f}",
+    "while users are erased": lambda run: p99(run, "chat_user"),
     "load average of the machine in these phases": lambda run: (
         f"{run['chat_none']['load']:.1f}; {run['chat_user']['load']:.1f}"
     ),
@@ -100,7 +108,7 @@ ROUTINE = {
         f"{1000 * run['routine']['before']['gb']:,.0f}; {extra_mb(run, 'routine'):,.0f}"
     ),
     "duration, seconds": lambda run: f"{run['routine']['purge_s']:.0f}",
-    "p99 of sends, ms": lambda run: p99(run, "routine", "chat_none"),
+    "p99 of sends, ms": lambda run: p99(run, "routine"),
     "tables: before; after": lambda run: files(run, "routine", "tables"),
     "open files and sockets: before; after": lambda run: files(run, "routine", "open_files"),
 }
@@ -110,7 +118,7 @@ ROUTINE_BESIDE_ERASURES = {
     "seconds until a certificate: average; longest": lambda run: (
         f"{run['routine_user']['wait_s']:.1f}; {run['routine_user']['longest_wait_s']:.1f}"
     ),
-    "p99 of sends, ms": lambda run: p99(run, "routine_user", "chat_none"),
+    "p99 of sends, ms": lambda run: p99(run, "routine_user"),
     "measured in a second: sends; expiries; deletes; edits": lambda run: rates(run, "routine_user"),
     "tables: before; after": lambda run: files(run, "routine_user", "tables"),
     "open files and sockets: before; after": lambda run: files(run, "routine_user", "open_files"),

@@ -17,17 +17,29 @@ bool witness_text_fits(struct witness_text want, const struct message_body *got)
            bytes_is_equal(got->payload, want.payload);
 }
 
-static struct msg_edit_result judge(const struct witness *witness, slot_id slot, const struct witness_message *message,
-                                    const struct command_edit *edit)
+/* Whether the delete log still has the record of an erasure at this log index. */
+static bool has_erasure(const struct witness_slot *slot, uint64_t log_index)
 {
+    for (uint32_t i = 0; i < slot->erasures_count; i++)
+        if (slot->erasures[i].log_index == log_index)
+            return log_index > slot->requested_floor;
+    return false;
+}
+
+static struct msg_edit_result judge(const struct witness *witness, slot_id slot, const struct witness_message *message,
+                                    const struct command *command)
+{
+    const struct command_edit *edit = &command->edit;
     if (message == NULL || message->delete_index != 0)
         return (struct msg_edit_result){.err = message == NULL ? ERR_SEQ_NOT_FOUND : ERR_SEQ_DELETED};
     struct witness_text now = witness_text(message, UINT64_MAX);
     struct msg_edit_result ret = {.version = now.version, .edited_ms = now.edited_ms};
-    if (now.version == edit->expected_version + 1 && bytes_is_equal(now.payload, edit->payload)) {
+    bool is_repeated = now.version == edit->expected_version + 1 && bytes_is_equal(now.payload, edit->payload);
+    bool adds_erase = (command->flags & COMMAND_ERASE) != 0 && !has_erasure(&witness->slots[slot], now.index);
+    if (is_repeated && !adds_erase) {
         ret.duplicate = true;
         ret.delete_index = now.index;
-    } else if (now.version != edit->expected_version) {
+    } else if (now.version != edit->expected_version && !is_repeated) {
         ret.err = ERR_VERSION_MISMATCH;
     } else if (witness_is_blocked(witness, slot, message->from_uid)) {
         ret.err = ERR_USER_BLOCKED;
@@ -44,7 +56,7 @@ bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, c
     struct msg_edit_result *result = &witness_at(witness, slot, index)->edited;
     struct tally *events = &witness->world->sim->events;
     clients_applied_delete(witness->world->sim->clients, slot, index, edit->origin.request_id);
-    *result = judge(witness, slot, message, edit);
+    *result = judge(witness, slot, message, command);
     tally_add(events, "EDIT_REPEATED", result->duplicate);
     tally_add(events, "EDIT_REFUSED", result->err != OK);
     if (result->err != OK || result->duplicate)

@@ -216,8 +216,7 @@ static uint64_t count_read_jobs(const struct machine *machine)
     return count;
 }
 
-/* Returns how many jobs the machine's own store lists as held; UINT64_MAX if it cannot tell. */
-static uint64_t count_held_jobs(const struct machine *machine, slot_id slot)
+uint64_t count_held_jobs(const struct machine *machine, slot_id slot)
 {
     const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_HELD, .below = {UINT64_MAX, UINT64_MAX}};
     struct msg_delete_jobs jobs;

@@ -356,6 +356,14 @@ bool has_purged_all(struct machine *machine, slot_id slot)
                MAX(last_delete(machine, slot, UINT64_MAX), last_marker(machine, slot));
 }
 
+/* Whether the slot has a job that a hold has stopped. With a short retention of the delete log, the slot renews it every
+ * few seconds, and each renewal leaves another marker. */
+static bool renews_jobs(struct machine *machine, slot_id slot)
+{
+    return machine->world->options.node.delete_log_retention_ms <= DEADLINE_MOST_MS &&
+           count_held_jobs(machine, slot) > 0;
+}
+
 /* Deletes without `erase` are due only if the deadline ends while the simulator waits, or has ended. A stuck slot
  * cannot end its install. A node that is no longer a member can neither end an install nor repeat the removal of a
  * replica that a crash has interrupted, because both need the leader. */
@@ -369,7 +377,8 @@ bool has_late_purge(struct machine *machine, slot_id slot)
     if (view.holds) {
         bool is_all_due = world->options.node.erase_deadline_ms <= DEADLINE_MOST_MS;
         uint64_t purged = read_index(machine, slot, STORE_SLOT_PURGED);
-        return !has_purged_erasures(machine, slot) || (is_all_due && purged < last_marker(machine, slot)) ||
+        return !has_purged_erasures(machine, slot) ||
+               (is_all_due && purged < last_marker(machine, slot) && !renews_jobs(machine, slot)) ||
                purged < last_delete(machine, slot, is_all_due ? UINT64_MAX : world->sim->old_to[slot]);
     }
     bool has_messages = view.state == REPLICA_REMOVED && count_leftovers(machine, slot) > 0;

@@ -155,7 +155,9 @@ void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
 void check_purge_restarted(struct machine *machine, slot_id slot);
 /* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */
 bool has_purged_all(struct machine *machine, slot_id slot);
-bool has_purged_erasures(struct machine *machine, slot_id slot); /* the same for every erasure */
+/* node_expect.c: returns how many jobs the machine's own store lists as held; UINT64_MAX if it cannot tell. */
+uint64_t count_held_jobs(const struct machine *machine, slot_id slot);
+bool has_purged_erasures(struct machine *machine, slot_id slot); /* whether it has purged every erasure */
 /* Returns how many deleted or replaced messages of the slot the node's tables have. */
 uint64_t count_leftovers(struct machine *machine, slot_id slot);
 bool has_late_purge(struct machine *machine, slot_id slot); /* I30 */

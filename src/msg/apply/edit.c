@@ -10,7 +10,8 @@
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
- * 2. A duplicate if the last edit has replaced the expected version with this payload.
+ * 2. A duplicate if the last edit has replaced the expected version with this payload. But if only the repetition has
+ *    `erase`, it is another edit with the same payload, because an erasure needs a record of its own.
  * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
  * 4. USER_BLOCKED if the sender of the message is blocked.
  * 5. The payload is replaced.
@@ -25,7 +26,7 @@ struct edit_target {
     struct head *head;
     struct row_message row; /* points into msg->value; zero: the message does not exist */
     struct msg_edit_result result;
-    bool repeats_erasure; /* the edit is a duplicate, and the first one had `erase` */
+    uint64_t version_to_replace; /* the expected version, or the next one for case 2 */
 };
 
 static enum err read_fault(const struct head *head, enum err err, uint64_t seq, struct why *why)
@@ -35,27 +36,36 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Sets *ret to whether the record at log_index is that of an erasure. If it is gone or damaged, the answer is no, which
- * only makes this node purge more. */
-static enum err read_erases(const struct msg *msg, uint32_t slot, uint64_t log_index, bool *ret, struct why *why)
+/* Turns a duplicate with `erase` into an edit, unless the delete log shows that the first edit was an erasure too. */
+static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
+    enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
+    if (err != OK)
+        return err;
+
     struct store_value value;
     struct row_delete_record record;
     store_value_init(&value);
-    enum err err = store_get_delete_record(msg->store, msg->snapshot, slot, log_index, &value, &record);
-    *ret = err == OK && record.origin.erases;
+    err = store_get_delete_record(msg->store, msg->snapshot, slot, target->result.delete_index, &value, &record);
+    bool was_erasure = err == OK && record.origin.erases;
     store_value_done(&value);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return why_set(why, err, "cannot read the delete log of slot %u", slot);
 
-    if (err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT)
-        return OK;
-    return why_set(why, err, "cannot read the delete log of slot %u", slot);
+    if (!was_erasure) {
+        target->result.duplicate = false;
+        target->result.delete_index = 0;
+        target->version_to_replace = target->result.version;
+    }
+    return OK;
 }
 
 /* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
-static enum err look_up(struct msg *msg, struct slot *slot, const struct command_edit *edit, struct edit_target *ret,
+static enum err look_up(struct msg *msg, struct slot *slot, const struct command *command, struct edit_target *ret,
                         struct why *why)
 {
-    *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
+    const struct command_edit *edit = &command->edit;
+    *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND, .version_to_replace = edit->expected_version};
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
     if (err == OK && head_is_changed(msg, head))
@@ -76,16 +86,17 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
                             body->payload_encoding == edit->payload_encoding &&
                             bytes_is_equal(body->payload, edit->payload);
     ret->result.delete_index = ret->result.duplicate ? ret->row.edit.log_index : 0;
-    if (!ret->result.duplicate)
-        return OK;
-    return read_erases(msg, slot->id, ret->row.edit.log_index, &ret->repeats_erasure, why);
+
+    bool erases = (command->flags & COMMAND_ERASE) != 0;
+    return ret->result.duplicate && erases ? check_erased(msg, slot->id, ret, why) : OK;
 }
 
-static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
+static void check_conditions(struct edit_target *target, bool is_blocked)
 {
+    struct msg_edit_result *result = &target->result;
     if (result->err != OK || result->duplicate)
         return;
-    if (result->version != edit->expected_version)
+    if (result->version != target->version_to_replace || result->version >= MESSAGE_VERSION_MAX)
         result->err = ERR_VERSION_MISMATCH;
     else if (is_blocked)
         result->err = ERR_USER_BLOCKED;
@@ -97,7 +108,7 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     const struct row_message *old = &target->row;
     struct head *head = target->head;
     assert(edit->seq <= head->last_seq);
-    assert(message_version(&old->body) == edit->expected_version); /* or a late edit brings a replaced text back */
+    assert(message_version(&old->body) == target->version_to_replace); /* or a late edit brings a replaced text back */
     assert_in_tests(old->edit.log_index < entry->index);
     assert_in_tests(!user_is_blocked(slot, old->body.from_uid));
     struct row_message row = *old;
@@ -141,31 +152,21 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     record.origin.erases = (entry->command->flags & COMMAND_ERASE) != 0;
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
+    if (record.origin.erases)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){
             .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
 }
 
-/* Requests the purge of an edit with `erase`. If only its repetition has that flag, no record says that the edit is an
- * erasure. Its certificate then needs a purge of all deletes, and the marker asks for one. */
-static void request_purge(struct msg *msg, struct slot *slot, const struct entry *entry,
-                          const struct edit_target *target)
-{
-    slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
-    if (target->result.duplicate && !target->repeats_erasure)
-        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REPLACED,
-                               (struct row_purge_marker){entry->index, entry->command->time_ms});
-}
-
 enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    const struct command_edit *edit = &entry->command->edit;
     struct edit_target target;
-    enum err err = look_up(msg, slot, edit, &target, why);
+    enum err err = look_up(msg, slot, entry->command, &target, why);
     if (err != OK)
         return err;
     struct msg_edit_result *result = &target.result;
-    check_conditions(result, edit, user_is_blocked(slot, target.row.body.from_uid));
+    check_conditions(&target, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace(msg, slot, entry, &target);
         put_record(msg, slot, entry, &target.row);
@@ -177,19 +178,17 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     if (result->err != OK)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
-    if ((entry->command->flags & COMMAND_ERASE) != 0 && result->err == OK)
-        request_purge(msg, slot, entry, &target);
     if (entry->result != NULL)
         entry->result->edited = *result;
     return OK;
 }
 
-enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit, struct bytes *ret_sender,
+enum err edit_check(struct msg *reader, struct slot *slot, const struct command *command, struct bytes *ret_sender,
                     struct why *why)
 {
     struct edit_target target;
-    enum err err = look_up(reader, slot, edit, &target, why);
-    check_conditions(&target.result, edit, false);
+    enum err err = look_up(reader, slot, command, &target, why);
+    check_conditions(&target, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
     return err;

@@ -50,7 +50,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_CONSUMER:
         return msg_list_consumers(reader, &reader->arena, &consumers, why);
     case COMMAND_EDIT:
-        return edit_check(reader, &slot, &command->edit, &(struct bytes){0}, why);
+        return edit_check(reader, &slot, command, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, id, &command->raise_floor, why);
     case COMMAND_DROP_TTLS:
@@ -157,7 +157,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
-static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command_edit *edit)
+static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command *edit)
 {
     struct msg reader;
     struct bytes sender;
@@ -177,7 +177,7 @@ bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
     struct command command;
     arena_init(&arena);
     bool was_forbidden = store_forbid_waiting(true);
-    bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_edit_blocked(msg, slot, &command.edit);
+    bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_edit_blocked(msg, slot, &command);
     store_forbid_waiting(was_forbidden);
     arena_done(&arena);
     return ret;

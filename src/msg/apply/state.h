@@ -341,7 +341,7 @@ MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct en
  * Reads the rows that edit_apply would read. *ret_sender is the sender of the message, or empty if the edit would
  * change nothing. It is valid until the reader's next read.
  */
-MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit,
+MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command *command,
                              struct bytes *ret_sender, struct why *why);
 /* The edited messages that a delete removes. `excess` is as in struct row_edit: how much the edits have changed the
  * size and the hash of the message. */

@@ -92,6 +92,20 @@ def test_certificate_of_an_edit(daemon):
     equal(seqs(client.page(room)), [1, 2])
 
 
+def test_erase_in_a_repeated_edit(daemon):
+    client, room = Client(daemon), (2, "edit-erased-later")
+    client.fill(room, 2)
+    first = edit(client, room, 1, 1, erase=True)
+    again = edit(client, room, 1, 1, erase=True)
+    equal((again["duplicate"], again["delete_id"]), (True, first["delete_id"]))
+
+    # An erasure needs a record of its own, so this repetition makes another version.
+    edit(client, room, 2, 1)
+    later = edit(client, room, 2, 1, erase=True)
+    equal((later["duplicate"], later["version"]), (False, 3))
+    client.get(f"/v1/deletes/{later['delete_id']}/certificate?wait=40s", expect=200)
+
+
 def test_retention_counts_the_new_size(daemon):
     client, room = Client(daemon), (2, "edit-bytes")
     client.fill(room, 9)
