@@ -258,6 +258,18 @@ def first_life(site, story, out, sample):
     return cluster
 
 
+def erase_beside_a_delete(site, story):
+    """Makes a purge that raises only the erased index. A job then purges the rest, so that nothing stays pending."""
+    names = [name for name in (f"beside-{i}" for i in range(99)) if slot_of(name, SLOTS) == 0]
+    deleted, erased = (story.fill(name, "gone") for name in names[:2])
+    story.ask("DELETE", f"{deleted}/messages/{story.first(deleted)}")
+    erasure = story.ask("DELETE", f"{erased}/messages/{story.first(erased)}?erase=1")
+    story.certificate(erasure["delete_id"], os.path.join(site.folder, "certificate"))
+
+    job = story.job("/v1/messages:delete", {"channel_prefix": "beside-", "erase": True})
+    story.certificate(job["id"], os.path.join(site.folder, "certificate"))
+
+
 def second_life(site, story, cluster, out, sample):
     """A second node joins the restored one. In the end, one of them is killed and the other one is stopped."""
     one, two = cluster.nodes
@@ -284,6 +296,7 @@ def second_life(site, story, cluster, out, sample):
     sample["certificates"] = {"delete": [], "edit": [], "job": ["--from-uid", "eve", "--salt", job["salt"]]}
     with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
         file.write(lethectl(one, "certificate", "keys"))
+    erase_beside_a_delete(site, story)
     lethectl(one, "backup", "--file", os.path.join(site.folder, "backup"))  # the nodes store its time
     story.store("e")
     readers = story.readers()
