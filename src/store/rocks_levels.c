@@ -27,7 +27,7 @@ enum {
     MANIFEST_WEIGHT = 1024,
     /* In a purge that takes steps: the tables of one step, and of one compaction. A compaction writes one table twice,
      * and a step writes those of about one compaction twice. Longer steps would waste less, but erasures wait for them. */
-    STEP_TABLES = 192,
+    STEP_TABLES = 128,
     STEP_OVERLAP_TABLES = 8
 };
 

@@ -194,8 +194,16 @@ enum cleaning {
     CLEAN_TOO_OLD     /* only pieces of later range tombstones are left, which need a newer snapshot */
 };
 
+static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
+{
+    store_purge_free_snapshot(purge);
+    purge->change = rocksdb_get_latest_sequence_number(rocks->db);
+    purge->engine = &rocks->engine;
+    purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
+}
+
 /* Compacts the garbage of a range. With CLEAN_TOO_OLD, the range is replaced by the keys of the pieces. */
-static enum err clean_range(struct rocks *rocks, const struct store_purge *purge, struct store_purge_range *range,
+static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
     enum rocks_column_family cf = rocks_column_family_of_range(range);
@@ -204,6 +212,13 @@ static enum err clean_range(struct rocks *rocks, const struct store_purge *purge
     *ret = CLEAN_AT_ONCE;
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
+
+    /* The search of a long range takes a while. Tombstones that came meanwhile are newer than the snapshot, so they would
+     * reach the last level, and RocksDB would later rewrite each of those tables once more. A newer snapshot hides
+     * nothing from the next search that the old one has shown. */
+    if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && !purge->is_repeating)
+        take_snapshot(rocks, purge);
+
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         *ret = CLEAN_BY_REWRITE;
         if (i > 0)
@@ -213,6 +228,7 @@ static enum err clean_range(struct rocks *rocks, const struct store_purge *purge
             err = rocks_find_garbage(rocks, purge, range, &found, why);
     }
 
+    purge->is_repeating = !rocks_span_is_empty(garbage);
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(pieces)) {
@@ -348,11 +364,8 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
 /* Steps 1 to 4. Sets *ret_kept if they must be repeated. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
-    if (purge->snapshot == NULL) {
-        purge->change = rocksdb_get_latest_sequence_number(rocks->db);
-        purge->engine = &rocks->engine;
-        purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
-    }
+    if (purge->snapshot == NULL)
+        take_snapshot(rocks, purge);
     uint64_t oldest = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
     if (oldest != 0 && oldest < purge->change) {
         *ret_kept = "snapshot";
