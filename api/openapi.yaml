@@ -3344,8 +3344,8 @@ components:
         erase:
           type: boolean
           description: >-
-            Purges the old payload now, not within `erasure.deadline`. To repeat an edit that lacked `erase` makes
-            another version with the same payload, and purges both earlier ones.
+            Purges the old payload now, not within `erasure.deadline`. It also purges all earlier ones. Such an
+            edit is no `duplicate` of one without `erase`, and gets 412.
         reason:
           type: string
           minLength: 0

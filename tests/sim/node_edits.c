@@ -39,7 +39,7 @@ static struct msg_edit_result judge(const struct witness *witness, slot_id slot,
     if (is_repeated && !adds_erase) {
         ret.duplicate = true;
         ret.delete_index = now.index;
-    } else if (now.version != edit->expected_version && !is_repeated) {
+    } else if (now.version != edit->expected_version) {
         ret.err = ERR_VERSION_MISMATCH;
     } else if (witness_is_blocked(witness, slot, message->from_uid)) {
         ret.err = ERR_USER_BLOCKED;

@@ -10,8 +10,8 @@
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
- * 2. A duplicate if the last edit has replaced the expected version with this payload. But if only the repetition has
- *    `erase`, it is another edit with the same payload, because an erasure needs a record of its own.
+ * 2. A duplicate if the last edit has replaced the expected version with this payload. An edit with `erase` repeats only
+ *    an erasure: the record of any other edit would not make the nodes purge.
  * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
  * 4. USER_BLOCKED if the sender of the message is blocked.
  * 5. The payload is replaced.
@@ -26,7 +26,6 @@ struct edit_target {
     struct head *head;
     struct row_message row; /* points into msg->value; zero: the message does not exist */
     struct msg_edit_result result;
-    uint64_t version_to_replace; /* the expected version, or the next one for case 2 */
 };
 
 static enum err read_fault(const struct head *head, enum err err, uint64_t seq, struct why *why)
@@ -36,7 +35,7 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Turns a duplicate with `erase` into an edit, unless the delete log shows that the first edit was an erasure too. */
+/* Takes back that an edit with `erase` is a duplicate, unless the delete log shows that the first one was an erasure. */
 static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
     enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
@@ -55,7 +54,6 @@ static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target 
     if (!was_erasure) {
         target->result.duplicate = false;
         target->result.delete_index = 0;
-        target->version_to_replace = target->result.version;
     }
     return OK;
 }
@@ -65,7 +63,7 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
                         struct why *why)
 {
     const struct command_edit *edit = &command->edit;
-    *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND, .version_to_replace = edit->expected_version};
+    *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
     if (err == OK && head_is_changed(msg, head))
@@ -91,12 +89,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     return ret->result.duplicate && erases ? check_erased(msg, slot->id, ret, why) : OK;
 }
 
-static void check_conditions(struct edit_target *target, bool is_blocked)
+static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
 {
-    struct msg_edit_result *result = &target->result;
     if (result->err != OK || result->duplicate)
         return;
-    if (result->version != target->version_to_replace || result->version >= MESSAGE_VERSION_MAX)
+    if (result->version != edit->expected_version)
         result->err = ERR_VERSION_MISMATCH;
     else if (is_blocked)
         result->err = ERR_USER_BLOCKED;
@@ -108,7 +105,7 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     const struct row_message *old = &target->row;
     struct head *head = target->head;
     assert(edit->seq <= head->last_seq);
-    assert(message_version(&old->body) == target->version_to_replace); /* or a late edit brings a replaced text back */
+    assert(message_version(&old->body) == edit->expected_version); /* or a late edit brings a replaced text back */
     assert_in_tests(old->edit.log_index < entry->index);
     assert_in_tests(!user_is_blocked(slot, old->body.from_uid));
     struct row_message row = *old;
@@ -166,7 +163,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     if (err != OK)
         return err;
     struct msg_edit_result *result = &target.result;
-    check_conditions(&target, user_is_blocked(slot, target.row.body.from_uid));
+    check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace(msg, slot, entry, &target);
         put_record(msg, slot, entry, &target.row);
@@ -188,7 +185,7 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 {
     struct edit_target target;
     enum err err = look_up(reader, slot, command, &target, why);
-    check_conditions(&target, false);
+    check_conditions(&target.result, &command->edit, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
     return err;

@@ -99,11 +99,9 @@ def test_erase_in_a_repeated_edit(daemon):
     again = edit(client, room, 1, 1, erase=True)
     equal((again["duplicate"], again["delete_id"]), (True, first["delete_id"]))
 
-    # An erasure needs a record of its own, so this repetition makes another version.
+    # The first edit has asked for no purge, so a success would be false.
     edit(client, room, 2, 1)
-    later = edit(client, room, 2, 1, erase=True)
-    equal((later["duplicate"], later["version"]), (False, 3))
-    client.get(f"/v1/deletes/{later['delete_id']}/certificate?wait=40s", expect=200)
+    edit(client, room, 2, 1, erase=True, expect=412)
 
 
 def test_retention_counts_the_new_size(daemon):
