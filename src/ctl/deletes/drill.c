@@ -371,23 +371,30 @@ static int edit_first(struct drill *drill, unsigned version, struct bytes payloa
     return code;
 }
 
-static int search_versions(const struct drill *drill)
+/* Fails if a data directory has one of these payloads. `what` names such a payload in the error. */
+static int expect_gone(const struct drill *drill, const uint8_t *payloads, size_t count, const char *what)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
-    uint8_t versions[2][PAYLOAD_BYTES];
-    memcpy(versions[0], drill->values[0], PAYLOAD_BYTES);
-    memcpy(versions[1], drill->values[EDITED], PAYLOAD_BYTES);
-    struct ctl_search *search = ctl_search_new((const uint8_t *)versions, ARRAY_LEN(versions), PAYLOAD_BYTES);
+    struct ctl_search *search = ctl_search_new(payloads, count, PAYLOAD_BYTES);
     int code = CTL_OK;
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
         code = search_dir(search, dirs->items[i], &found);
         if (code == CTL_OK && found.payloads > 0)
-            code = ctl_fail(CTL_REFUSED, "an earlier version of an edited message is in %s", buf_string(&found.place));
+            code = ctl_fail(CTL_REFUSED, "%s is in %s", what, buf_string(&found.place));
         buf_done(&found.place);
     }
     ctl_search_free(search);
     return code;
+}
+
+static int search_versions(const struct drill *drill)
+{
+    uint8_t versions[2][PAYLOAD_BYTES];
+    memcpy(versions[0], drill->values[0], PAYLOAD_BYTES);
+    memcpy(versions[1], drill->values[EDITED], PAYLOAD_BYTES);
+    return expect_gone(drill, (const uint8_t *)versions, ARRAY_LEN(versions),
+                       "an earlier version of an edited message");
 }
 
 /* Sends the first message again, edits it a second time, and checks that its earlier versions are gone. The retry
@@ -431,6 +438,10 @@ static int run(struct drill *drill)
         code = delete_with(drill, form);
     if (code == CTL_OK)
         code = wait_until_purged(drill);
+
+    /* The last erasure forgets the channel, and so purges its whole slot. That would hide what the deletes have missed. */
+    if (code == CTL_OK)
+        code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");
     if (code == CTL_OK)
         code = erase_user(drill);
     return code == CTL_OK ? search_all(drill, true) : code;
