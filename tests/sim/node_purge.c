@@ -271,7 +271,10 @@ static void check_names(const struct search *search)
     const struct group *group = &machine->node->groups[search->slot];
     struct row_applied applied;
     store_last_applied(machine->store, search->slot, &applied);
-    if (replica_is_complete(group) && search->erased == applied.index &&
+
+    /* An install that has brought the same rows again has left its progress after the purge. */
+    bool is_installed_since = read_index(machine, search->slot, STORE_SLOT_VALUES_REPLACED) > search->erased;
+    if (replica_is_complete(group) && search->erased == applied.index && !is_installed_since &&
         memdisk_count_old_names(machine->disk, search->slot) > 0)
         world_fail(machine->world,
                    "I29: node %llu has purged slot %u up to %llu, but its tables still have a removed name",
