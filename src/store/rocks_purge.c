@@ -16,6 +16,7 @@
  * Keys without garbage stay so. A purge can therefore pause after any range, and continue at step 1 with the next. */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/map.h"
@@ -28,6 +29,9 @@ static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "itera
 /* Two ranges are merged if at most this many bytes lie between them. A compaction rewrites whole tables, so a gap
  * smaller than a table costs nothing extra. */
 enum { GAP_MAX_BYTES = 2 << 20 };
+
+/* For the length of a step: even the shortest compaction rewrites some tables, and a search is faster than a compaction. */
+enum { STEP_COMPACTIONS_MAX = 16, SEARCH_SPEEDUP = 4 };
 
 /* A call compacts a range at most this often, and then leaves it to the next call. The first compaction can stop above the
  * last level, and the second can move a table there without rewriting it. */
@@ -202,6 +206,18 @@ static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
     purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
 }
 
+/* Returns whether no check, backup or copy holds a snapshot. Those of reads come and go, so it looks several times. */
+static bool has_only_own_snapshot(struct rocks *rocks)
+{
+    enum { LOOKS = 10, PAUSE_US = 1000 };
+    for (int i = 0; i < LOOKS; i++) {
+        if (rocks_property(rocks, "rocksdb.num-snapshots") <= 1)
+            return true;
+        (void)usleep(PAUSE_US);
+    }
+    return false;
+}
+
 /* Compacts the garbage of a range. With CLEAN_TOO_OLD, the range is replaced by the keys of the pieces. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
@@ -215,8 +231,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     /* The search of a long range takes a while. Tombstones that came meanwhile are newer than the snapshot, so they would
      * reach the last level, and RocksDB would later rewrite each of those tables once more. A newer snapshot hides
-     * nothing from the next search that the old one has shown. */
-    if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && !purge->is_repeating)
+     * nothing from the next search that the old one has shown. But the purge would have to wait for any other. */
+    if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_only_own_snapshot(rocks))
         take_snapshot(rocks, purge);
 
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
@@ -228,7 +244,6 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
             err = rocks_find_garbage(rocks, purge, range, &found, why);
     }
 
-    purge->is_repeating = !rocks_span_is_empty(garbage);
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(pieces)) {
@@ -248,20 +263,21 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         purge->is_planned = true;
     }
 
-    /* A step ends with a range that it has compacted, or when it has searched as long as that would take. */
-    uint64_t search_max_bytes = 4 * rocks_levels_step_bytes(rocks);
+    /* Each step must first wait for the snapshots of others, so it takes several ranges if they are short. */
+    uint64_t step_bytes = rocks_levels_step_bytes(rocks);
     *ret = CLEAN_AT_ONCE;
-    for (uint64_t searched_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
-        if (purge->takes_steps && (*ret == CLEAN_BY_REWRITE || searched_bytes >= search_max_bytes)) {
+    for (uint64_t work_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
+        struct store_purge_range *range = &purge->ranges[purge->clean_count];
+        uint64_t bytes = rocks_bytes_between(rocks, rocks_column_family_of_range(range), range->start, range->end);
+        if (purge->takes_steps && work_bytes > 0 && work_bytes + bytes > step_bytes) {
             *ret = CLEAN_PAUSED;
             return OK;
         }
 
-        struct store_purge_range *range = &purge->ranges[purge->clean_count];
         enum err err = clean_range(rocks, purge, range, ret, why);
         if (*ret == CLEAN_NOT_YET || *ret == CLEAN_TOO_OLD)
             return err;
-        searched_bytes += rocks_bytes_between(rocks, rocks_column_family_of_range(range), range->start, range->end);
+        work_bytes += *ret == CLEAN_BY_REWRITE ? MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX) : bytes / SEARCH_SPEEDUP;
     }
     return OK;
 }

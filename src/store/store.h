@@ -491,7 +491,6 @@ struct store_purge {
     bool takes_steps;     /* set by the caller: store_purge returns STORE_PURGE_PAUSED after each part of its work */
     bool is_planned;      /* the ranges are sorted, and have the sizes in which the engine purges them */
     uint32_t clean_count; /* so many of them are done */
-    bool is_repeating;    /* the next one has kept garbage in an earlier call */
     bool is_rewritten;    /* the tables in use have no old rows with these keys any more */
     /* The rows when the current step began (rocks_purge.c). It is open until that step ends, and belongs to `engine`. */
     struct engine_snapshot *snapshot;

@@ -70,15 +70,19 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Sleeps as needed to keep to rate_of_checks. Returns false if the check must end. */
+/* Sleeps as needed to keep to rate_of_checks. In a large store the check of a slot then takes an hour. So it runs at full
+ * speed while a purge waits for its snapshot. Returns false if the check must end. */
 static bool pace(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
     struct node *node = check->group->node;
     pace_add(node, &check->pace, bytes - check->counted_bytes, rate_of_checks(node));
     check->counted_bytes = bytes;
-    while (!atomic_load(&check->must_end) && pace_wait(node, &check->pace))
+    while (!atomic_load(&check->must_end) && !atomic_load(&node->purge_waits) && pace_wait(node, &check->pace))
         continue;
+
+    if (atomic_load(&node->purge_waits))
+        check->pace = (struct pace){0}; /* or it would make up for the haste afterwards */
     return !atomic_load(&check->must_end);
 }
 

@@ -113,6 +113,11 @@ static const struct {
 static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
 #undef X
 
+static bool waits_for_snapshot(const struct pass *pass)
+{
+    return pass->blocked_by != NULL && strcmp(pass->blocked_by, "snapshot") == 0;
+}
+
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
 static void enter(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
@@ -120,6 +125,7 @@ static void enter(struct node *node, struct pass *pass, enum pass_state next, co
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
+    atomic_store(&node->purge_waits, waits_for_snapshot(pass)); /* the other pass is not working */
 }
 
 static uint64_t ms_in_state(const struct node *node, const struct pass *pass)
@@ -303,8 +309,7 @@ static void take_turns(struct node *node)
 
 static void retry_rewrite(struct node *node, struct pass *pass)
 {
-    bool waits_for_snapshot = strcmp(pass->kept_by, "snapshot") == 0;
-    if (ms_in_state(node, pass) >= (waits_for_snapshot ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS))
+    if (ms_in_state(node, pass) >= (waits_for_snapshot(pass) ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS))
         start_rewrite(node, pass);
 }
 

@@ -53,6 +53,7 @@ struct node {
     atomic_bool draining;          /* node_drain was called: new calls are refused */
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
     atomic_bool has_damage;        /* is_damaged is set in at least one group */
+    atomic_bool purge_waits;       /* a purge waits for older snapshots to be closed. Written by erasure/ */
     atomic_bool read_failed;       /* the disk failed a read */
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */

@@ -682,6 +682,39 @@ START_TEST(checks_and_copies_follow_the_size_of_the_store)
 }
 END_TEST
 
+/* A snapshot of the test stands for that of an earlier slot of the check, because simulated pauses take no time. */
+START_TEST(a_check_does_not_pause_while_a_purge_waits_for_snapshots)
+{
+    static char payload[100000];
+    node_id leader;
+    struct arena arena;
+    struct world *world = three(21, 0, &leader);
+    struct machine *waiting = &world->machines[1], *purged = &world->machines[2];
+    arena_init(&arena);
+    memset(payload, 'x', sizeof(payload) - 1);
+    for (int i = 0; i < 3; i++)
+        (void)test_send(world, leader, payload);
+
+    struct store_snapshot *snapshot = store_snapshot_new(waiting->store);
+    const struct command erasure = {
+        .kind = COMMAND_DELETE,
+        .flags = COMMAND_ERASE,
+        .delete_ = {.channel = test_channel("c"), .ranges = &(struct range){1, 1}, .ranges_count = 1}};
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, leader, &call, 0, command_encode(&erasure), 2000), OK);
+    test_wait(world, &call, 2000);
+    test_call_done(&call);
+    world_run(world, 5000);
+
+    ck_assert_int_eq(check(world, leader, 3000, &arena).state, NODE_JOB_DONE);
+    ck_assert_uint_eq(waiting->paused_us, 0);
+    ck_assert_uint_gt(purged->paused_us, 0);
+    store_snapshot_free(waiting->store, snapshot);
+    arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
 static uint64_t count_checks(struct world *world)
 {
     uint64_t ret = 0;
@@ -727,6 +760,7 @@ Suite *suite_check(void)
         a_node_that_is_down_is_reported_as_unchecked, a_failed_read_during_a_check_stops_the_node,
         a_replica_that_is_behind_is_reported_as_unchecked, a_check_survives_the_loss_of_a_leader,
         one_check_runs_at_a_time_and_can_be_cancelled, a_node_can_stop_during_a_check, rates_let_the_work_end_in_time,
-        checks_and_copies_follow_the_size_of_the_store, checks_run_periodically,
-        a_slot_whose_leader_changes_is_checked_once_in_each_interval, the_job_table_keeps_a_bounded_number_of_jobs);
+        a_check_does_not_pause_while_a_purge_waits_for_snapshots, checks_and_copies_follow_the_size_of_the_store,
+        checks_run_periodically, a_slot_whose_leader_changes_is_checked_once_in_each_interval,
+        the_job_table_keeps_a_bounded_number_of_jobs);
 }

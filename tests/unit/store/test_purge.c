@@ -356,33 +356,48 @@ START_TEST(a_purge_of_a_slot_removes_its_former_values)
 }
 END_TEST
 
-/* The two slots are far enough apart to be two ranges. */
+/* The slot has 150 MiB, which is more than one step takes. */
 START_TEST(another_purge_can_run_in_the_pause_of_a_purge)
 {
+    enum { CHANNELS = 50, URGENT_SLOT = 3 };
+    static uint8_t filler[3 << 20];
     struct fixture f;
-    struct planted first, second, urgent;
+    struct planted gone, urgent;
     struct rng rng = rng_of(1);
     fixture_open(&f, ON_ROCKS);
-    plant(&f, &first, 0);
-    plant(&f, &urgent, 3);
-    plant(&f, &second, 7);
-    write_noise(&f, &rng, 8192);
-    assert_ok(store_flush(f.store, &f.why));
+    plant(&f, &urgent, URGENT_SLOT);
+    memset(&gone, 0, sizeof(gone));
 
-    remove_all(&f, 0);
-    remove_all(&f, 7);
+    for (uint32_t i = 0; i < CHANNELS; i++) {
+        uint8_t *secret = gone.payloads[i * (MESSAGES / CHANNELS)];
+        for (size_t at = 0; at < sizeof(filler); at++)
+            filler[at] = (uint8_t)rng_next(&rng);
+        memcpy(secret, filler, PAYLOAD_BYTES);
+        const struct row_message deleted = {.body.payload = bytes_of(secret, PAYLOAD_BYTES)};
+        const struct row_message stays = {.body.payload =
+                                              bytes_of(filler + PAYLOAD_BYTES, sizeof(filler) - PAYLOAD_BYTES)};
+        store_put_message(f.batch, 0, channel_of((uint8_t)i, "a"), 1, &deleted);
+        store_put_message(f.batch, 0, channel_of((uint8_t)i, "b"), 1, &stays);
+        fixture_write(&f, false);
+    }
+    assert_ok(store_compact(f.store, STORE_MESSAGES, &(bool){false}, &f.why));
+
     struct store_purge routine = {.takes_steps = true}, other = {0};
+    for (uint32_t i = 0; i < CHANNELS; i++) {
+        store_remove_messages(f.batch, 0, channel_of((uint8_t)i, "a"), 1, 1);
+        fixture_write(&f, false);
+    }
     store_purge_add_family(&routine, 0, STORE_MESSAGES);
-    store_purge_add_family(&routine, 7, STORE_MESSAGES);
+    atomic_store(&rocks_of(f.store->engine)->bytes_since_purge, 0); /* or one compaction would merge all tables */
     ck_assert_str_eq(purge(&f, &routine), STORE_PURGE_PAUSED);
 
-    remove_all(&f, 3);
-    store_purge_add_family(&other, 3, STORE_MESSAGES);
-    ck_assert_str_eq(purge(&f, &other), "nothing");
-    ck_assert_int_eq(count_left(&f, &urgent), 0);
+    remove_all(&f, URGENT_SLOT);
+    store_purge_add_family(&other, URGENT_SLOT, STORE_MESSAGES);
+    unit_wait_for(strcmp(purge(&f, &other), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &urgent, 100), 0);
 
-    ck_assert_str_eq(purge(&f, &routine), "nothing");
-    ck_assert_int_eq(count_left(&f, &first) + count_left(&f, &second), 0);
+    unit_wait_for(strcmp(purge(&f, &routine), "nothing") == 0);
+    ck_assert_int_eq(count_some_left(&f, &gone, MESSAGES / CHANNELS), 0);
     store_purge_done(&routine);
     store_purge_done(&other);
     fixture_done(&f);
