@@ -233,6 +233,15 @@ static void check_next_seq(struct world *world, struct store *store, struct msg 
     blob_unref(command);
 }
 
+/* Returns the time up to which a restore claims to know the deletes of a slot. An outdated slot has a time of its own. */
+static uint64_t claimed_ms(const struct memrestore *restore, slot_id slot)
+{
+    for (uint32_t i = 0; i < restore->report.outdated_count; i++)
+        if (restore->report.outdated[i].slot == slot)
+            return MAX(restore->planned_ms, restore->report.outdated[i].known_ms);
+    return MAX(restore->planned_ms, restore->report.known_ms);
+}
+
 static void restore_and_check(struct world *world, const struct restore_source *sources, uint32_t count)
 {
     const struct restore_target target = {1, 1, {{0xff}, world_true_ms(world)}, RESTORE_SEQ_MARGIN};
@@ -252,8 +261,7 @@ static void restore_and_check(struct world *world, const struct restore_source *
         struct bounds bounds = find_bounds(world, sources, count, slot);
         tally_add(&world->sim->events, bounds.is_exact ? "RESTORED" : "RESTORED_TAIL", 1);
         for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
-            check_channel(world, msg, slot, &witness->slots[slot].channels[i], bounds,
-                          MAX(restore.planned_ms, restore.report.known_ms));
+            check_channel(world, msg, slot, &witness->slots[slot].channels[i], bounds, claimed_ms(&restore, slot));
         if (bounds.is_exact)
             witness_check_forgotten(witness, restore.store, slot, bounds.decided);
         for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
