@@ -213,7 +213,8 @@ static enum err follow(struct feed_walk *walk, const struct taken *taken, struct
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->at.scan;
-    *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target};
+    *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target,
+                               .forgotten = scan->forgotten};
     walk->at.at = (struct channel){0};
     if (phase == FEED_NO_SCAN)
         walk->at = (struct feed_progress){.index = scan->target};
@@ -411,6 +412,13 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &walk->state, why);
     if (err != OK)
         return err;
+
+    /* A newer replica may have left out a forgotten channel, which this one would not report as forgotten. */
+    if (scan->forgotten > view->applied.index)
+        walk->at = (struct feed_progress){.index = walk->at.index};
+    if (scan->phase != FEED_NO_SCAN)
+        walk->at.scan.forgotten = MAX(scan->forgotten, walk->state.forgotten);
+
     switch ((enum feed_phase)scan->phase) {
     case FEED_NO_SCAN:
         return follow_or_begin_scan(walk, why);
