@@ -93,8 +93,8 @@ static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *fil
     return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
 }
 
-/* Appends `range` to `parts`, cut at first keys of tables after each part_bytes. `starts` has the tables of the last level that begin after
- * range->start, in order. Returns how many of them begin inside the range. */
+/* Appends `range` to `parts`, cut at first keys of tables after each part_bytes. `starts` has the tables of the last
+ * level that begin after range->start, in order. Returns how many of them begin inside the range. */
 static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
                              uint64_t part_bytes, struct store_purge *parts)
 {
