@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A delete on a nearly full disk starts a purge whose new tables do not fit. The node says so, and continues to serve
-reads and deletes, also after a kill that left an unfinished table on the last free bytes. When there is space again, it
-purges without a further request."""
+"""A compaction on a nearly full disk stops when its new tables do not fit. A purge without space waits. The node says so,
+and continues to serve reads and deletes, also after a kill that left an unfinished table on the last free bytes. When
+there is space again, it purges without a further request."""
 import json
 import os
 
@@ -15,7 +15,7 @@ CI_SECONDS = 15
 SECONDS = 15
 MIB = 1 << 20
 STORAGE = {"memory_bytes": "32MiB", "soft_free_bytes": "128MiB", "hard_free_bytes": "64MiB", "ballast_bytes": 0}
-LEFT_BYTES = 36 * MIB  # a compaction stops at half of hard_free_bytes, so it can begin, but no table fits
+RESERVE_BYTES = 32 * MIB  # a compaction stops at half of hard_free_bytes
 MESSAGES = "/v1/channels/2/big/messages"
 
 
@@ -50,13 +50,18 @@ def store_messages(node):
     expect(job["state"] == "done", f"the first compaction: {job}")
 
 
-def purge_waits(node, disk):
-    store_messages(node)
-    disk.fill(LEFT_BYTES)
-    gone = delete(node, 1)
-    wait_for(node, gone, blocked_by=["disk"])
+def compaction_stops(node, disk):
+    """The compaction can begin, but its tables do not fit."""
+    disk.fill(RESERVE_BYTES + 4 * MIB)
     job = compact(node)
     expect(job["state"] == "failed" and "free space" in json.dumps(job), f"the compaction: {job}")
+
+
+def purge_waits(node, disk):
+    # An erasure rewrites single tables, for which a few MiB would be enough.
+    disk.fill(RESERVE_BYTES - 4 * MIB)
+    gone = delete(node, 1)
+    wait_for(node, gone, blocked_by=["disk"])
     delete(node, 2)
     expect(node.get(MESSAGES + "/3")[0] == 200, "a message cannot be read")
     node.kill()
@@ -75,6 +80,8 @@ def run(context):
     faults.SmallDisk(context, os.path.join(node.data_dir, "log"), 500)
     node.start().wait_ready()
     try:
+        store_messages(node)
+        compaction_stops(node, disk)
         purge_waits(node, disk)
     except NO_REPLY:  # a node that ends closes its connections first
         expect(not happens(lambda: not node.is_running(), PATIENCE), "the node has ended")
