@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A compaction on a nearly full disk stops when its new tables do not fit. A purge without space waits. The node says so,
-and continues to serve reads and deletes, also after a kill that left an unfinished table on the last free bytes. When
-there is space again, it purges without a further request."""
+"""A compaction on a nearly full disk stops when its new tables do not fit. A purge without space waits. The node says
+so, and continues to serve reads and deletes, also after a kill that left an unfinished table on the last free bytes.
+When there is space again, it purges without a further request."""
 import json
 import os
 
