@@ -58,7 +58,7 @@ def plant(node, channel):
     )
 
 
-def delete(node, channel, number, erase):
+def delete(node, channel, number, erase, counted="deleted_count"):
     """Deletes all messages of the channel. Returns the id of the delete."""
     method, path, body = FORMS[number]
     if body is None:
@@ -66,7 +66,7 @@ def delete(node, channel, number, erase):
     else:
         body = dict(body, erase=erase)
     reply = ask(node, method, channel_path(channel) + path, body)
-    expect(reply["deleted_count"] == PER_CHANNEL, f"{method} {path} {body}: {reply}")
+    expect(reply[counted] == PER_CHANNEL, f"{method} {path} {body}: {reply}")
     return reply["delete_id"]
 
 
@@ -85,10 +85,11 @@ def files_with_marks(node):
 
 
 def erase_later(node, channels):
-    """A delete with 'erase' also purges the earlier deletes of its slot."""
-    for channel in channels:
-        ask(node, "POST", channel_path(channel) + "/messages", {"payload": ""})
-        ask(node, "DELETE", channel_path(channel) + "?erase=1")
+    """A delete with 'erase' also purges the earlier deletes of its channel. Returns the ids of these erasures.
+
+    Only they get a certificate now. The earlier deletes count as purged when all of their slot are, by erasure.deadline.
+    """
+    return [delete(node, channel, 0, True, "already_deleted") for channel in channels]
 
 
 def wait_purged(node, deletes):
@@ -156,7 +157,7 @@ def run(context):
         if mode == "log":  # the deletes have time until erasure.deadline
             reply = first.insist("GET", f"/v1/deletes/{deletes[0]}/certificate")
             expect(reply.status == 409, f"a certificate before the purge: {reply}")
-            erase_later(first, channels)
+            deletes = erase_later(first, channels)
         # No request reminds node 3 of the deletes that it got with a copy.
         wait_until(
             lambda: not any(files_with_marks(node) for node in cluster.nodes),

@@ -3,7 +3,7 @@
 import hashlib
 import os
 
-from tests.lib import STEADY, TemporaryCluster, check, equal, retry, wait_until
+from tests.lib import STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_until
 
 from .lib import Client, path_of
 
@@ -35,9 +35,17 @@ def test_certificate(daemon):
     equal([part["member"]["node"] for part in found["members"]], [1])
     key = client.get("/version", expect=200).json["certificate_key"]
     equal((found["public_key"], found["members"][0]["public_key"]), (key, key))
-    client.get(f"/v1/deletes/{later}/certificate", expect=200)  # purged with the other one
     client.get("/v1/deletes/0-999999/certificate", expect=404)
     client.get("/v1/deletes/x/certificate", expect=400)
+
+
+def test_an_erasure_certifies_earlier_deletes_if_its_slot_has_no_others(_daemon):
+    with Daemon("--cluster-slot-count=1") as daemon:
+        client = Client(daemon)
+        client.fill((2, "alone"), 2)
+        earlier = client.delete("/v1/channels/2/alone/messages/1", expect=200).json["delete_id"]
+        client.delete("/v1/channels/2/alone/messages/2?erase=1", expect=200)
+        client.get(f"/v1/deletes/{earlier}/certificate?wait=45s", expect=200)
 
 
 def certified(client, delete_id):
