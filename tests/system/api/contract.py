@@ -130,7 +130,7 @@ class Contract:
             for name, item in value.items():
                 described = schema.get("properties", {}).get(name, schema.get("additionalProperties", {}))
                 check(described is not False, where, "not described:", name)
-                self.fits(item, described, f"{where}.{name}")
+                self.fits(item, {} if described is True else described, f"{where}.{name}")
 
     def fits_one(self, value, schemas, where):
         faults = []

@@ -131,7 +131,7 @@ class StartedJob(TypedDict):
 
 
 class Erasure(StartedJob):
-    certificate: str  # JSON; keep the text unchanged for `lethectl certificate verify`
+    certificate: str  # JSON; store it whole, as text or as a JSON value
 
 
 class Job(TypedDict):

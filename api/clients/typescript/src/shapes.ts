@@ -135,7 +135,7 @@ export interface StartedJob {
 }
 
 export interface Erasure extends StartedJob {
-  /** JSON. Keep the text unchanged for `lethectl certificate verify`. */
+  /** JSON. Store it whole, as text or as a JSON value. */
   certificate: string;
 }
 
