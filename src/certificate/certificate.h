@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Certificates of erasure: signed JSON documents in which a majority of replicas state that no file of the cluster
- * contains deleted messages: those of one delete, or all that one job deleted. README.md describes the format.
- * Thread: any. */
+ * contains deleted messages: those of one delete, or all that one job deleted. The format is defined in
+ * docs/guides/check-a-certificate.md. Thread: any. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
 
@@ -43,7 +43,7 @@ bool certificate_is_salt(struct bytes text); /* true if text has the form of a s
 /* Returns the SHA-256 of the salt, a newline and `secret`, as hex digits allocated in arena. */
 struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena);
 /* Returns the SHA-256 of the salt and the user and channel names in the selection, as hex digits allocated in arena.
- * README.md defines the hashed text. Without the salt, no one can test whether a name was selected. */
+ * The guide defines the hashed text. Without the salt, no one can test whether a name was selected. */
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena);
 
 /* ---- documents ---------------------------------------------------------------------------------- */
@@ -69,6 +69,7 @@ struct certificate_slot {
     uint64_t last_index; /* upper bound of the log indexes of the deletes of selected messages; 0: no such delete */
     uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
+    struct bytes facts; /* only from certificate_verify: the text of all but `slot` and `voters` */
 };
 
 /* A member's claim that its replicas have recorded the purge of one delete or one job. */
@@ -94,25 +95,29 @@ struct certificate_part {
 };
 
 struct certificate {
-    /* The signed statements: 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of node id. All must name the same
+    /* The signed statements: 1 to CERTIFICATE_MEMBERS_MAX, each of another node. All must name the same
      * cluster, the same removed nodes, and the same record or job. */
     const struct certificate_part *parts;
     uint32_t parts_count;
     /* The consumers that may have had the messages, as the issuing node saw them; at most CONSUMERS_MAX of each kind. They
      * are only counted: any client that may read chooses the name of its consumer, and other clients must not see it. */
-    uint32_t consumers_confirmed, consumers_pending;
+    uint64_t consumers_confirmed, consumers_pending;
     bool are_consumers_unknown; /* slot 0, which has them, could not be read */
     uint64_t issuer;            /* the node that signs the document */
-    uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
+    /* Only certificate_verify sets the rest. */
+    uint8_t issuer_key[CERTIFICATE_KEY_BYTES], issuer_signature[CERTIFICATE_SIGNATURE_BYTES];
+    const struct bytes *remains; /* sentences that say what can remain of the messages, such as copies in backups */
+    uint32_t remains_count;
 };
 
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
 /* Returns whether the signature of a part fits its statement and its key. */
 bool certificate_is_signed(const struct certificate_part *part);
-/* Appends the certificate as a JSON document, signed with key. certificate->issuer_key is ignored: the document gets
- * the public part of key. The signatures of the parts are not checked. */
-void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
+/* Appends the certificate as a JSON document, signed with key. The signatures of the parts are not checked.
+ * Errors: ERR_BAD_FORMAT  a text is not UTF-8; nothing is appended */
+MUST_USE enum err certificate_write(const struct certificate *certificate, const struct certificate_key *key,
+                                    struct buf *out, struct why *why);
 /* The sums over all slots; for a delete, only purged_ms and nodes. For a verified certificate, no slot is missing. */
 struct certificate_total {
     uint64_t deletes, messages;
@@ -121,24 +126,26 @@ struct certificate_total {
     uint32_t nodes;              /* the number of different nodes in purged_from */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);
-enum { CERTIFICATE_REMAINS_MAX = 12 };
-/* Lists what can remain of the messages after the erasure, such as copies in backups. Fills ret with static
- * sentences, and returns their number. */
-uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX]);
 /* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);
-/* Parses and verifies a document. It must have exactly the members and values that certificate_write wrote; white space
- * and the order of members do not matter. All signatures must be valid, and for each slot a majority of the voters
- * must have signed. The content of *ret is in arena, or borrowed from the document.
+/* Parses and verifies a document. Only its JSON value matters, not how that is written. All signatures must be valid,
+ * for each slot a majority of the voters must have signed, and the sums must follow from their statements. The content
+ * of *ret is in arena, or borrowed from the document.
  *
- * Anyone can make a valid document with keys of their own. So the caller must also check that the keys are the
- * cluster's, and that certificate_count_signers is a majority of the cluster's number of replicas.
+ * Anyone can make a valid document with keys of their own. So the caller must also use certificate_check_keys.
  *
- * Errors: ERR_BAD_FORMAT  it is not a certificate, or was changed
- *         ERR_TOO_LARGE   it is longer than CERTIFICATE_MAX_BYTES */
+ * Errors: ERR_BAD_FORMAT     it is forged: no cluster has issued it like this
+ *         ERR_NOT_SUPPORTED  it has a format that this version does not know
+ *         ERR_TOO_LARGE      it is longer than CERTIFICATE_MAX_BYTES */
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);
-/* Returns the smallest number of different keys that have signed for any one slot. The certificate must be verified. */
-uint32_t certificate_count_signers(const struct certificate *certificate);
+/* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's replicas.
+ * `saved` is the output of `lethectl certificate keys`, once or many times, and may also have other clusters.
+ *
+ * An error does not mean that the certificate is forged: the keys may be of another time. `why` says what is missing.
+ *
+ * Errors: ERR_NOT_FOUND   a key is missing, or too few have signed
+ *         ERR_BAD_FORMAT  a line of this cluster cannot be read */
+MUST_USE enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, struct why *why);
 
 #endif

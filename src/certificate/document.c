@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes certificates: the texts that the nodes sign, and the JSON document made of them.
- * Signed texts have no white space, and their fields are in the order of the document, so `jq -c` can extract them
- * from a document. Numbers that can exceed 2^53 are written as strings, because jq would round them. */
+/* Writes certificates. A document has its fields in the order in which people read them, and is signed in its canonical
+ * form (canonical.h). */
 #include "certificate/document.h"
 
 #include "certificate/key.h"
@@ -10,9 +9,8 @@
 #include "text/jvalue.h"
 #include "text/jwrite.h"
 
-/* The format names and claims below are part of what is signed. To change one of these texts, raise the format's
- * number, and continue to accept the old format. */
-static const char delete_format[] = "lethe-certificate-1";
+/* Every member signs the claims and the list of what remains, so nodes of two versions must write the same texts. To
+ * change one of them after a release, add a format. */
 #define RECORDED                                                                                                       \
     "Each member below states what the cluster has recorded: by 'purged_at', every node that had or may have had a "   \
     "copy, including those in 'purged_from', had reported that no file of its store had "
@@ -23,7 +21,6 @@ static const char delete_claim[] = RECORDED "the deleted messages" NOR_REQUESTS;
 static const char edit_claim[] =
     "An edit has replaced the text of the message. " RECORDED "the versions up to 'replaced_version'" NOR_REQUESTS;
 
-static const char job_format[] = "lethe-job-certificate-1";
 static const char job_claim[] =
     "The job deleted the messages that were stored before it began, and that met its conditions: 'before', "
     "'channel_type' and 'channel_prefix' if they are set, and those that are true in 'withheld'. These are names of "
@@ -33,6 +30,15 @@ static const char consumers_claim[] =
     "Consumers keep copies outside of Lethe. The issuer counts them as it saw them. 'confirmed' is the consumer's own "
     "statement that it has applied the deletes, which no node can check. 'pending' means that the consumer may still "
     "have the messages.";
+
+/* Writes a count that may be too large for a number, such as that of a range of seqs. It then becomes a string. */
+static void put_count(struct buf *out, const char *name, uint64_t count)
+{
+    if (count <= CANONICAL_NUMBER_MAX)
+        jwrite_member_u64(out, name, count);
+    else
+        jwrite_member_digits(out, name, count);
+}
 
 static void put_time(struct buf *out, const char *name, uint64_t wall_ms)
 {
@@ -91,9 +97,9 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     jwrite_member_string(out, "channel_id", record->channel.id);
     put_seqs(out, record);
     if (delete_is_edit(&record->origin))
-        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
-    jwrite_member_u64(out, "deleted_count", record->deleted_count);
-    jwrite_member_u64(out, "already_deleted", record->already_deleted);
+        put_count(out, "replaced_version", record->origin.replaced_version);
+    put_count(out, "deleted_count", record->deleted_count);
+    put_count(out, "already_deleted", record->already_deleted);
     put_time(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
@@ -141,20 +147,15 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '}');
 }
 
-static void put_nodes(struct buf *out, const char *name, const uint64_t *nodes, uint32_t count)
-{
-    jwrite_key(out, name);
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, nodes[i]);
-    }
-    buf_put_u8(out, ']');
-}
-
 static void put_removed(struct buf *out, const struct certificate_statement *statement)
 {
-    put_nodes(out, "removed_nodes", statement->removed, statement->removed_count);
+    jwrite_key(out, "removed_nodes");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < statement->removed_count; i++) {
+        jwrite_comma(out);
+        jwrite_u64(out, statement->removed[i]);
+    }
+    buf_put_u8(out, ']');
 }
 
 /* Writes the slots as one string, separated by spaces. Each slot has the form
@@ -177,7 +178,7 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     buf_put_u8(out, '"');
 }
 
-/* Writes the consumers and the claim about them, nothing if there are none, and null if they are not known. */
+/* Writes the numbers of consumers, nothing if there are none, and null if they are not known. */
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
     if (certificate->are_consumers_unknown) {
@@ -186,7 +187,6 @@ static void put_consumers(struct buf *out, const struct certificate *certificate
     }
     if (certificate->consumers_confirmed + certificate->consumers_pending == 0)
         return;
-    jwrite_member_text(out, "consumers_claim", consumers_claim);
     jwrite_key(out, "consumers");
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "confirmed", certificate->consumers_confirmed);
@@ -203,10 +203,9 @@ static void put_subject(struct buf *out, const struct certificate_statement *sta
         put_job(out, statement);
 }
 
-/* Writes the field "member": the part of a statement that is specific to the signing node. */
-static void put_member(struct buf *out, const struct certificate_statement *statement)
+/* Appends the value of "member": the part of a statement that is specific to the signing node. */
+static void append_member(const struct certificate_statement *statement, struct buf *out)
 {
-    jwrite_key(out, "member");
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "node", statement->node);
     jwrite_key(out, "incarnation");
@@ -216,15 +215,6 @@ static void put_member(struct buf *out, const struct certificate_statement *stat
         put_slots(out, statement);
     else
         jwrite_member_u64(out, "voters", statement->slots[0].voters);
-    put_removed(out, statement);
-    buf_put_u8(out, '}');
-}
-
-void document_append_statement(const struct certificate_statement *statement, struct buf *out)
-{
-    buf_put_u8(out, '{');
-    put_subject(out, statement);
-    put_member(out, statement);
     buf_put_u8(out, '}');
 }
 
@@ -237,7 +227,8 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
         const struct certificate_part *part = &certificate->parts[i];
         jwrite_comma(out);
         buf_put_u8(out, '{');
-        put_member(out, &part->statement);
+        jwrite_key(out, "member");
+        append_member(&part->statement, out);
         put_key(out, part->public_key);
         put_signature(out, part->signature);
         buf_put_u8(out, '}');
@@ -259,7 +250,7 @@ static void add_nodes(const struct node_set *nodes, uint32_t list[CERTIFICATE_ME
 
 struct certificate_total certificate_sum(const struct certificate *certificate)
 {
-    struct certificate_total total = {.began_ms = 0};
+    struct certificate_total total = {.began_ms = UINT64_MAX};
     bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
     uint32_t nodes[CERTIFICATE_MEMBERS_MAX];
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
@@ -268,9 +259,9 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
             const struct certificate_slot *slot = &statement->slots[k];
             if (slot->slot < SLOTS_MAX && !is_counted[slot->slot]) {
                 is_counted[slot->slot] = true;
-                total.deletes += slot->deletes;
-                total.messages += slot->messages;
-                total.began_ms = total.began_ms == 0 ? slot->began_ms : MIN(total.began_ms, slot->began_ms);
+                total.deletes += MIN(slot->deletes, UINT64_MAX - total.deletes);
+                total.messages += MIN(slot->messages, UINT64_MAX - total.messages);
+                total.began_ms = MIN(total.began_ms, slot->began_ms);
                 total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
                 total.purged_ms = MAX(total.purged_ms, slot->purged_ms);
                 add_nodes(&slot->purged_from, nodes, &total.nodes);
@@ -280,11 +271,9 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
     return total;
 }
 
-/* Writes the field "total": the sums of a job over all slots. */
-static void put_total(struct buf *out, const struct certificate *certificate)
+void document_append_total(const struct certificate *certificate, struct buf *out)
 {
     struct certificate_total total = certificate_sum(certificate);
-    jwrite_key(out, "total");
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "messages", total.messages);
     jwrite_member_u64(out, "deletes", total.deletes);
@@ -294,62 +283,57 @@ static void put_total(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, '}');
 }
 
-bool document_knows_format(struct bytes format)
-{
-    return bytes_is_equal(format, bytes_of_string(delete_format)) ||
-           bytes_is_equal(format, bytes_of_string(job_format));
-}
-
 uint64_t certificate_deleted_ms(const struct certificate *certificate)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
     return first->job == NULL ? first->record->deleted_at_ms : certificate_sum(certificate).ended_ms;
 }
 
-uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX])
+static void put_sentence(struct buf *out, const char *sentence)
 {
-    const struct certificate_statement *first = &certificate->parts[0].statement;
-    const struct certificate_job *job = first->job;
-    uint32_t count = 0;
-    ret[count++] = "Backups that began before the delete can have the messages.";
-    ret[count++] = "The name of a user remains while any block of that user exists.";
-    if (job != NULL && job->selection.forget_channels)
-        ret[count++] = "The names of channels that still have messages remain, and of those in which the user wrote "
-                       "only before an earlier job, or only messages whose deletes have left the delete log.";
-    else /* even if the delete record no longer has the channel's name, the files can still contain it */
-        ret[count++] = "The names of the channels can remain.";
-    if (first->removed_count > 0)
-        ret[count++] = "The disks of removed nodes can have the messages.";
-    if (job != NULL)
-        ret[count++] = "Messages that were sent or imported after the job began remain, whatever their timestamp.";
-    ret[count++] = "Other messages remain, also if they quote these. A text that a client sends again is new input.";
-    ret[count++] = "For a limited time, a hash of the sender and the client_msg_no remains, to recognize retries.";
-    ret[count++] = "Memory and freed disk blocks keep their bytes until they are overwritten.";
-    ret[count++] =
-        "Copies outside of the cluster remain: in clients, exports, disk images, and nodes from before a restore.";
-    return count;
+    jwrite_comma(out);
+    jwrite_string(out, bytes_of_string(sentence));
 }
 
-/* Writes the field "remains". Only the issuer signs this field, so it must be derived entirely from the statements
- * that the members have signed. */
-static void put_remains(struct buf *out, const struct certificate *certificate)
+/* Writes the field "in_words": what can remain after the erasure, for people. */
+static void put_remains_in_words(struct buf *out, const struct certificate_statement *statement)
 {
-    const struct certificate_statement *first = &certificate->parts[0].statement;
-    const struct certificate_job *job = first->job;
-    const char *words[CERTIFICATE_REMAINS_MAX];
-    uint32_t count = certificate_list_remains(certificate, words);
-    jwrite_key(out, "remains");
-    buf_put_u8(out, '{');
-    put_time(out, "backups_begun_before", certificate_deleted_ms(certificate));
-    jwrite_member_text(out, "channel_names", job != NULL && job->selection.forget_channels ? "not_forgotten" : "all");
-    put_removed(out, first);
+    const struct certificate_job *job = statement->job;
     jwrite_key(out, "in_words");
     buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < count; i++) {
-        jwrite_comma(out);
-        jwrite_string(out, bytes_of_string(words[i]));
-    }
-    buf_append_string(out, "]}");
+
+    put_sentence(out, job == NULL ? "Backups that began before the delete can have the messages."
+                                  : "Backups that began before the job ended can have the messages.");
+    put_sentence(out, "The name of a user remains while any block of that user exists.");
+    if (job != NULL && job->selection.forget_channels)
+        put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
+                          "only before an earlier job, or only messages whose deletes have left the delete log.");
+    else /* even if the delete record no longer has the channel's name, the files can still contain it */
+        put_sentence(out, "The names of the channels can remain.");
+    if (statement->removed_count > 0)
+        put_sentence(out, "The disks of removed nodes can have the messages.");
+    if (job != NULL)
+        put_sentence(out, "Messages that were sent or imported after the job began remain, whatever their timestamp.");
+
+    put_sentence(out,
+                 "Other messages remain, also if they quote these. A text that a client sends again is new input.");
+    put_sentence(out, "For a limited time, a hash of the sender and the client_msg_no remains, to recognize retries.");
+    put_sentence(out, "Memory and freed disk blocks keep their bytes until they are overwritten.");
+    put_sentence(
+        out,
+        "Copies outside of the cluster remain: in clients, exports, disk images, and nodes from before a restore.");
+    buf_put_u8(out, ']');
+}
+
+static void put_remains(struct buf *out, const struct certificate_statement *statement)
+{
+    bool forgets = statement->job != NULL && statement->job->selection.forget_channels;
+    jwrite_key(out, "remains");
+    buf_put_u8(out, '{');
+    jwrite_member_text(out, "channel_names", forgets ? "not_forgotten" : "all");
+    put_removed(out, statement);
+    put_remains_in_words(out, statement);
+    buf_put_u8(out, '}');
 }
 
 static const char *claim_of(const struct certificate_statement *statement)
@@ -359,39 +343,63 @@ static const char *claim_of(const struct certificate_statement *statement)
     return delete_is_edit(&statement->record->origin) ? edit_claim : delete_claim;
 }
 
-void document_append_body(const struct certificate *certificate, struct buf *out)
+/* Writes the fields that every member signs. */
+static void put_shared(struct buf *out, const struct certificate_statement *statement)
 {
-    assert(certificate->parts_count > 0);
-    const struct certificate_statement *first = &certificate->parts[0].statement;
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "format", first->job == NULL ? delete_format : job_format);
-    jwrite_member_text(out, "claim", claim_of(first));
-    put_subject(out, first);
-    if (first->job != NULL)
-        put_total(out, certificate);
-    put_remains(out, certificate);
-    put_parts(out, certificate);
-    put_consumers(out, certificate);
-    jwrite_member_u64(out, "issued_by", certificate->issuer);
-    put_key(out, certificate->issuer_key);
+    jwrite_member_text(out, "format", statement->job == NULL ? DOCUMENT_DELETE_FORMAT : DOCUMENT_JOB_FORMAT);
+    jwrite_member_text(out, "claim", claim_of(statement));
+    put_subject(out, statement);
+    put_remains(out, statement);
+    jwrite_member_text(out, "consumers_claim", consumers_claim);
+}
+
+/* ---- what is signed ----------------------------------------------------------------------------- */
+
+void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out)
+{
+    /* Whatever is not in this list counts as shared. So one node alone cannot add a field to a document. */
+    static const char *const added_by_issuer[] = {"total",      "members",   "consumers", "issued_by",
+                                                  "public_key", "signature", NULL};
+    buf_append_string(out, "{\"member\":");
+    canonical_append(member, NULL, out);
+    buf_append_string(out, ",\"shared\":");
+    canonical_append(document, added_by_issuer, out);
     buf_put_u8(out, '}');
 }
 
-void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct buf *out)
+void document_append_issuer_text(const struct jvalue *document, struct buf *out)
 {
-    struct buf whole = BUF_INIT;
-    buf_append(&whole, body.data, body.len - 1); /* without the closing brace */
-    put_signature(&whole, signature);
-    buf_put_u8(&whole, '}');
-    jvalue_append_pretty(out, buf_bytes(&whole));
-    buf_done(&whole);
+    static const char *const signature[] = {"signature", NULL};
+    canonical_append(document, signature, out);
+}
+
+/* Appends the text that a member signs for its statement. Appends nothing if a text of the statement is not UTF-8. The
+ * signature is then worthless: certificate_is_signed refuses it. */
+static void append_statement(const struct certificate_statement *statement, struct buf *out)
+{
+    struct buf shared_json = BUF_INIT, member_json = BUF_INIT;
+    buf_put_u8(&shared_json, '{');
+    put_shared(&shared_json, statement);
+    buf_put_u8(&shared_json, '}');
+    append_member(statement, &member_json);
+
+    const struct jvalue *shared, *member;
+    struct arena arena;
+    arena_init(&arena);
+    if (canonical_parse(buf_bytes(&shared_json), &arena, &shared, NULL) == OK &&
+        canonical_parse(buf_bytes(&member_json), &arena, &member, NULL) == OK)
+        document_append_member_text(shared, member, out);
+
+    arena_done(&arena);
+    buf_done(&shared_json);
+    buf_done(&member_json);
 }
 
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct buf text = BUF_INIT;
-    document_append_statement(statement, &text);
+    append_statement(statement, &text);
     key_sign(key, buf_bytes(&text), ret_signature);
     buf_done(&text);
 }
@@ -399,20 +407,58 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
 bool certificate_is_signed(const struct certificate_part *part)
 {
     struct buf text = BUF_INIT;
-    document_append_statement(&part->statement, &text);
-    bool ret = key_verify(part->public_key, buf_bytes(&text), part->signature);
+    append_statement(&part->statement, &text);
+    bool ret = text.len > 0 && key_verify(part->public_key, buf_bytes(&text), part->signature);
     buf_done(&text);
     return ret;
 }
 
-void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
+/* ---- the document ------------------------------------------------------------------------------- */
+
+static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
-    struct certificate issued = *certificate;
-    struct buf body = BUF_INIT;
-    uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
-    certificate_key_public(key, issued.issuer_key);
-    document_append_body(&issued, &body);
-    key_sign(key, buf_bytes(&body), signature);
-    document_append(buf_bytes(&body), signature, out);
-    buf_done(&body);
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    buf_put_u8(out, '{');
+    put_shared(out, first);
+
+    if (first->job != NULL) {
+        jwrite_key(out, "total");
+        document_append_total(certificate, out);
+    }
+    put_consumers(out, certificate);
+    put_parts(out, certificate);
+
+    uint8_t public_key[CERTIFICATE_KEY_BYTES];
+    certificate_key_public(key, public_key);
+    jwrite_member_u64(out, "issued_by", certificate->issuer);
+    put_key(out, public_key);
+    buf_put_u8(out, '}');
+}
+
+enum err certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out,
+                           struct why *why)
+{
+    assert(certificate->parts_count > 0);
+    struct buf json = BUF_INIT, text = BUF_INIT;
+    append_unsigned(certificate, key, &json);
+
+    const struct jvalue *document;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = canonical_parse(buf_bytes(&json), &arena, &document, why);
+    if (err == OK) {
+        uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
+        document_append_issuer_text(document, &text);
+        key_sign(key, buf_bytes(&text), signature);
+
+        json.len--; /* the signature goes before the closing brace */
+        put_signature(&json, signature);
+        buf_put_u8(&json, '}');
+        jvalue_append_pretty(out, buf_bytes(&json));
+    }
+
+    arena_done(&arena);
+    buf_done(&json);
+    buf_done(&text);
+    return err;
 }

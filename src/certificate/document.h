@@ -1,17 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the texts that are signed, and the document made of them. */
+/* Private to the module: what the writer (document.c), the reader (read.c) and the check (verify.c) share. */
 #ifndef CERTIFICATE_DOCUMENT_H
 #define CERTIFICATE_DOCUMENT_H
 
+#include "certificate/canonical.h"
 #include "certificate/certificate.h"
 
-/* Whether this version reads documents with this "format". */
-bool document_knows_format(struct bytes format);
-/* Appends the text that a member signs: {"delete":{...},"member":{...}}, or "job" instead of "delete" */
-void document_append_statement(const struct certificate_statement *statement, struct buf *out);
-/* Appends the text that the issuing node signs: the document without its last field, "signature". */
-void document_append_body(const struct certificate *certificate, struct buf *out);
-/* Appends the document: body with the signature, indented. */
-void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct buf *out);
+#define DOCUMENT_DELETE_FORMAT "lethe-certificate-1"
+#define DOCUMENT_JOB_FORMAT "lethe-job-certificate-1"
+
+/* ---- document.c --------------------------------------------------------------------------------- */
+
+/* Appends the text that a member signs: its own `member`, and all of the document that the issuer does not add. */
+void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out);
+/* Appends the text that the issuer signs: the document without its signature. */
+void document_append_issuer_text(const struct jvalue *document, struct buf *out);
+/* Appends the value of "total", which only the certificate of a job has. */
+void document_append_total(const struct certificate *certificate, struct buf *out);
+
+/* ---- read.c ------------------------------------------------------------------------------------- */
+
+/* Converts a parsed document, and checks the form of all that a single node could have written. It checks no signature.
+ * The content of *ret is in arena, or borrowed from the document.
+ * Errors: ERR_BAD_FORMAT; ERR_NOT_SUPPORTED if this version does not know the document's format */
+MUST_USE enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret,
+                                struct why *why);
 
 #endif

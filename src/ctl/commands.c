@@ -75,7 +75,7 @@ const struct ctl_command ctl_commands[] = {
     {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-id channel-prefix verbose ",
      "check a certificate of erasure without a server, and say what it means", ctl_run_certificate_verify, false},
     {"certificate keys", "", 0, 0, " ",
-     "list the public keys of all nodes, for --keys; save them when the cluster is set up",
+     "list the public keys of all nodes, for --keys; append them to a file after each change",
      ctl_run_certificate_keys, false},
     {"erase-drill", "--data-dir DIR,...", 0, 0, " data-dir wait ",
      "erase random test messages, and search the nodes' files for what is left",

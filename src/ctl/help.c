@@ -8,14 +8,14 @@
 
 const struct ctl_exit_row ctl_exit_rows[] = {
     {CTL_OK, "done", "done"},
-    {CTL_REFUSED, "refused", "a server refused the request, or the cluster is not healthy"},
+    {CTL_REFUSED, "refused", "a server refused the request, the cluster is not healthy, or a certificate is false"},
     {CTL_USAGE, "usage", "the command line is wrong; nothing was sent"},
     {CTL_UNREACHABLE, "unreachable", "no server could be reached; nothing was changed"},
     {CTL_UNKNOWN, "unknown", "it is unknown whether a write was applied; check before you repeat it"},
     {CTL_LOCAL, "local", "a local file could not be read or written"},
     {CTL_NOT_CONFIRMED, "not confirmed", "the confirmation was declined; nothing was done"},
     {CTL_NOT_YET, "timeout", "the wait timed out; the operation may still complete"},
-    {CTL_UNPROVEN, "incomplete", "a check found no difference, but could not compare everything"},
+    {CTL_UNPROVEN, "incomplete", "a check could not compare everything, or a certificate cannot be checked"},
 };
 const size_t ctl_exit_rows_count = ARRAY_LEN(ctl_exit_rows);
 

@@ -14,11 +14,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         assert(found.parts_count > 0 && found.parts_count <= CERTIFICATE_MEMBERS_MAX);
         for (uint32_t i = 0; i < found.parts_count; i++) {
             const struct certificate_statement *statement = &found.parts[i].statement;
-            assert(statement->node > 0);
             assert((statement->record == NULL) == (statement->job != NULL));
         }
     } else {
-        assert((err == ERR_BAD_FORMAT || err == ERR_TOO_LARGE) && why.err == err);
+        assert((err == ERR_BAD_FORMAT || err == ERR_NOT_SUPPORTED || err == ERR_TOO_LARGE) && why.err == err);
         assert(found.parts_count == 0);
     }
     arena_done(&arena);

@@ -11,7 +11,6 @@
 #include "sys/file.h"
 #include "text/jvalue.h"
 #include "text/jwrite.h"
-#include "text/number.h"
 
 enum { KEYS_MAX_BYTES = 1024 * 1024 };
 
@@ -91,128 +90,6 @@ int ctl_run_certificate_keys(struct ctl *ctl)
     return code;
 }
 
-/* A node's public key, from one line of a file that `certificate keys` wrote. */
-struct saved_key {
-    uint64_t replicas, node;
-    uint8_t key[CERTIFICATE_KEY_BYTES];
-    struct bytes name; /* borrowed from the file's text; empty if the line has none */
-};
-
-/* The saved keys of one cluster. */
-struct saved_keys {
-    struct saved_key *items; /* in an arena */
-    uint32_t count;
-    /* The number of replicas per slot, which decides how many must sign. It is the highest number in any line of the
-     * file, so that a forger cannot use the lower number from a time when the cluster was smaller. */
-    uint64_t replicas;
-};
-
-/* Returns the text up to the next character `end`, without leading spaces, and moves *text past that character. */
-static struct bytes take_until(struct bytes *text, uint8_t end)
-{
-    size_t from = 0;
-    while (from < text->len && text->data[from] == ' ')
-        from++;
-    size_t to = from;
-    while (to < text->len && text->data[to] != end)
-        to++;
-    if (text->len == 0)
-        return BYTES_NONE;
-    struct bytes taken = bytes_of(text->data + from, to - from);
-    to += to < text->len;
-    *text = bytes_of(text->data + to, text->len - to);
-    return taken;
-}
-
-/* Returns the next line without its line end, which may be CRLF, and moves *text past it. */
-static struct bytes take_line(struct bytes *text)
-{
-    struct bytes line = take_until(text, '\n');
-    if (line.len > 0 && line.data[line.len - 1] == '\r')
-        line.len--;
-    return line;
-}
-
-static struct saved_keys read_keys(struct bytes text, const char *cluster, struct arena *arena)
-{
-    struct saved_keys keys = {.count = 0};
-    uint32_t capacity = 0;
-    while (text.len > 0) {
-        struct bytes line = take_line(&text);
-        struct saved_key saved;
-        if (!bytes_is_equal(take_until(&line, ' '), bytes_of_string(cluster)) ||
-            !number_parse(take_until(&line, ' '), UINT64_MAX, &saved.replicas) ||
-            !number_parse(take_until(&line, ' '), UINT64_MAX, &saved.node) ||
-            !certificate_key_parse(take_until(&line, ' '), saved.key))
-            continue;
-        saved.name = take_until(&line, ' ');
-        if (keys.count == capacity)
-            keys.items = arena_grow(arena, keys.items, keys.count, &capacity, sizeof(saved));
-        keys.items[keys.count++] = saved;
-        keys.replicas = MAX(keys.replicas, saved.replicas);
-    }
-    return keys;
-}
-
-static const struct saved_key *find_key(const struct saved_keys *keys, uint64_t node,
-                                        const uint8_t key[CERTIFICATE_KEY_BYTES])
-{
-    for (uint32_t i = 0; i < keys->count; i++)
-        if (keys->items[i].node == node && memcmp(keys->items[i].key, key, CERTIFICATE_KEY_BYTES) == 0)
-            return &keys->items[i];
-    return NULL;
-}
-
-static const struct saved_key *first_with_same_name(const struct saved_keys *keys, const struct saved_key *saved)
-{
-    for (uint32_t i = 0; i < keys->count && saved->name.len > 0; i++)
-        if (bytes_is_equal(keys->items[i].name, saved->name))
-            return &keys->items[i];
-    return saved;
-}
-
-/* Like certificate_count_signers, but all keys of one name count once. A node that replaces itself keeps its name and
- * gets a new id and key, so whoever runs it can collect keys. The keys of all members must be saved. */
-static uint32_t count_named_signers(const struct certificate *certificate, const struct saved_keys *keys)
-{
-    struct certificate_part parts[CERTIFICATE_MEMBERS_MAX];
-    for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        parts[i] = certificate->parts[i];
-        const struct saved_key *saved = find_key(keys, parts[i].statement.node, parts[i].public_key);
-        memcpy(parts[i].public_key, first_with_same_name(keys, saved)->key, CERTIFICATE_KEY_BYTES);
-    }
-    const struct certificate by_name = {.parts = parts, .parts_count = certificate->parts_count};
-    return MIN(certificate_count_signers(certificate), certificate_count_signers(&by_name));
-}
-
-static enum err lacks_key(uint64_t node, struct why *why)
-{
-    return why_set(
-        why, ERR_BAD_FORMAT,
-        "it lacks the key that signed for node %llu (if that node is new, add its key with 'certificate keys')",
-        (unsigned long long)node);
-}
-
-/* Checks that all keys in the certificate are among the saved keys, and that enough replicas have signed. Errors:
- * ERR_BAD_FORMAT. */
-static enum err check_keys(const struct certificate *certificate, const struct saved_keys *keys, struct why *why)
-{
-    if (keys->count == 0)
-        return why_set(why, ERR_BAD_FORMAT, "it has no key of the certificate's cluster");
-    if (find_key(keys, certificate->issuer, certificate->issuer_key) == NULL)
-        return lacks_key(certificate->issuer, why);
-    for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        const struct certificate_part *part = &certificate->parts[i];
-        if (find_key(keys, part->statement.node, part->public_key) == NULL)
-            return lacks_key(part->statement.node, why);
-    }
-    uint32_t signers = count_named_signers(certificate, keys);
-    if (signers <= keys->replicas / 2)
-        return why_set(why, ERR_BAD_FORMAT, "the cluster has %s, and a majority must sign, but only %u did",
-                       client_plural(keys->replicas, "replica").text, signers);
-    return OK;
-}
-
 /* ---- names -------------------------------------------------------------------------------------- */
 
 /* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid. */
@@ -244,119 +121,188 @@ int ctl_read_salt(const char *path, struct buf *salt)
     return code;
 }
 
-static int compare_names(struct ctl *ctl, const char *salt, const struct certificate_job *job, struct arena *arena,
-                         const struct selection **ret_named)
+/* Makes the selection of the names on the command line. A prefix that the job has kept need not be given. */
+static int read_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
     json_t *selector = NULL;
     int code = ctl_selector(ctl, &selector);
     if (code != CTL_OK)
         return code;
-    struct selection *named = arena_zero(arena, sizeof(*named));
+
     json_t *users = json_object_get(selector, "from_uids");
-    named->from_uid =
-        arena_copy(arena, join_users(users != NULL ? users : json_object_get(selector, "from_uid"), arena));
-    named->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
-    named->channel_prefix =
+    ret->from_uid = arena_copy(arena, join_users(users != NULL ? users : json_object_get(selector, "from_uid"), arena));
+    ret->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
+    ret->channel_prefix =
         flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);
     json_decref(selector);
-    if (!bytes_is_equal(certificate_hash_names(salt, named, arena), job->selection.names_hash))
-        return ctl_fail(CTL_REFUSED, "the job was not for exactly these names, or the salt is that of another job");
-    *ret_named = named;
     return CTL_OK;
 }
 
-/* If the command line gives user or channel names, or a salt, checks that the job of the certificate at path
- * selected exactly those names. The certificate has only their salted hash. */
-static int check_names(struct ctl *ctl, const char *path, const struct certificate_job *job, struct arena *arena,
-                       const struct selection **ret_named)
+/* Gets the salt from --salt, or else from the file beside the certificate at path. */
+static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
-    const struct ctl_flags *flags = &ctl->flags;
-    if (flags->salt == NULL && flags->from_uid == NULL && flags->users_file == NULL && flags->channel_id == NULL &&
-        flags->channel_prefix == NULL)
+    if (ctl->flags.salt != NULL) {
+        buf_append_string(salt, ctl->flags.salt);
         return CTL_OK;
-    if (job == NULL)
-        return ctl_fail(CTL_REFUSED, "this is the certificate of a delete: only that of a job is tied to names");
-    if (flags->salt != NULL)
-        return compare_names(ctl, flags->salt, job, arena, ret_named);
-    struct buf salt = BUF_INIT;
-    int code = ctl_read_salt(path, &salt);
-    if (code == CTL_OK && salt.len == 0)
-        code = ctl_fail(CTL_USAGE, "to check names, give --salt, or put the salt into %s" CTL_SALT_SUFFIX, path);
-    else if (code == CTL_OK)
-        code = compare_names(ctl, buf_string(&salt), job, arena, ret_named);
-    buf_done(&salt);
+    }
+    int code = ctl_read_salt(path, salt);
+    if (code == CTL_OK && salt->len == 0)
+        return ctl_fail(CTL_USAGE, "to check names, give --salt, or put the salt into %s" CTL_SALT_SUFFIX, path);
     return code;
 }
 
 /* ---- verify ------------------------------------------------------------------------------------- */
 
-/* A certificate with valid signatures, and what else is known about it. */
-struct verdict {
-    struct certificate certificate;
-    const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
-    bool is_from_cluster;
-    bool has_saved_keys;
-    struct why distrust; /* if has_saved_keys is false: why the keys are not trusted */
+enum verdict { VERDICT_VALID, VERDICT_FORGED, VERDICT_UNCHECKED, VERDICT_OTHER_NAMES };
+
+/* docs/examples/verify_certificate.py has the same headings and exit codes. */
+static const struct {
+    const char *name; /* in JSON */
+    const char *heading;
+    enum ctl_exit code;
+} verdicts[] = {
+    [VERDICT_VALID] = {"valid", "VALID", CTL_OK},
+    [VERDICT_FORGED] = {"forged", "FORGED", CTL_REFUSED},
+    [VERDICT_UNCHECKED] = {"cannot_be_checked", "CANNOT BE CHECKED", CTL_UNPROVEN},
+    [VERDICT_OTHER_NAMES] = {"other_names", "NOT FOR THESE NAMES", CTL_REFUSED},
 };
 
-static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
+struct finding {
+    enum verdict verdict;
+    struct why why; /* for each verdict but "valid" */
+    bool is_read;   /* `certificate` is set, and its signatures fit its keys */
+    struct certificate certificate;
+    const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
+};
+
+static void conclude(struct finding *finding, enum verdict verdict, const char *reason)
 {
-    struct buf out = BUF_INIT;
-    if (ctl->flags.keys != NULL && !verdict->has_saved_keys) {
-        buf_append_string(&out, "NOT VALID: the saved keys do not prove that the cluster made this certificate.\n");
-    } else {
-        bool is_unproven = !verdict->has_saved_keys && !verdict->is_from_cluster;
-        buf_append_string(&out, is_unproven ? "UNPROVEN: the certificate says that " : "VALID: ");
-        summary_append_claim(&verdict->certificate, &out);
-        buf_append_string(&out, is_unproven ? ", but its keys were not checked.\n" : ".\n");
-        summary_append(&verdict->certificate, verdict->named, &out);
-        buf_append_string(
-            &out, verdict->has_saved_keys
-                      ? "\nA majority of the replicas has signed this, with keys that were saved before.\n"
-                      : "\nA majority of the replicas has signed this. The keys were not compared with saved ones.\n");
-        summary_append_consumers(&verdict->certificate, &out);
-    }
-    if (ctl->flags.is_verbose)
-        summary_append_details(&verdict->certificate, &out);
-    return ctl_write_take(&out);
+    finding->verdict = verdict;
+    why_set(&finding->why, ERR_CONFLICT, "%s", reason);
 }
 
-/* Prints the verdict as JSON. It includes `document`, the text of the certificate. */
-static int write_verdict(const struct ctl *ctl, const struct verdict *verdict, struct bytes document)
+static void check_document(struct bytes document, struct arena *arena, struct finding *finding)
 {
-    struct buf json = BUF_INIT;
-    buf_append_string(&json, "{\"signatures_valid\":true");
-    if (ctl->flags.keys == NULL)
-        jwrite_member_null(&json, "keys_saved");
-    else
-        jwrite_member_bool(&json, "keys_saved", verdict->has_saved_keys);
-    jwrite_member_bool(&json, "names_checked", verdict->named != NULL);
-    jwrite_member_u64(&json, "signers", certificate_count_signers(&verdict->certificate));
-    jwrite_key(&json, "certificate");
-    struct arena arena;
-    arena_init(&arena);
-    const uint8_t *start = memchr(document.data, '{', document.len); /* after any byte order mark */
-    buf_append_bytes(&json, jvalue_compact(bytes_of(start, document.len - (size_t)(start - document.data)), &arena));
-    arena_done(&arena);
-    buf_append_string(&json, "}");
-    int code = ctl_write_json(ctl, buf_bytes(&json), NULL);
-    buf_done(&json);
+    enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
+    finding->is_read = err == OK;
+    if (err != OK)
+        finding->verdict = err == ERR_NOT_SUPPORTED ? VERDICT_UNCHECKED : VERDICT_FORGED;
+}
+
+/* If the command line gives user or channel names, or a salt, checks that the job of the certificate at path
+ * selected exactly those names. The certificate has only their salted hash. */
+static int check_names(struct ctl *ctl, const char *path, struct arena *arena, struct finding *finding)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    if (flags->salt == NULL && flags->from_uid == NULL && flags->users_file == NULL && flags->channel_id == NULL &&
+        flags->channel_prefix == NULL)
+        return CTL_OK;
+    const struct certificate_job *job = finding->certificate.parts[0].statement.job;
+    if (job == NULL) {
+        conclude(finding, VERDICT_OTHER_NAMES,
+                 "this is the certificate of a delete; only that of a job is tied to names");
+        return CTL_OK;
+    }
+
+    struct selection *named = arena_zero(arena, sizeof(*named));
+    struct buf salt = BUF_INIT;
+    int code = find_salt(ctl, path, &salt);
+    if (code == CTL_OK)
+        code = read_names(ctl, job, arena, named);
+
+    if (code == CTL_OK) {
+        if (bytes_is_equal(certificate_hash_names(buf_string(&salt), named, arena), job->selection.names_hash))
+            finding->named = named;
+        else
+            conclude(finding, VERDICT_OTHER_NAMES, "the job was for other names, or the salt is that of another job");
+    }
+    buf_done(&salt);
     return code;
 }
 
-static int report(const struct ctl *ctl, const struct verdict *verdict, struct bytes document)
+static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cluster, struct finding *finding)
 {
-    const char *keys_file = ctl->flags.keys;
-    int code = ctl->is_json ? write_verdict(ctl, verdict, document) : print_verdict(ctl, verdict);
-    if (code != CTL_OK || verdict->has_saved_keys)
-        return code;
-    if (keys_file != NULL)
-        return ctl_fail(CTL_REFUSED, "%s: %s: do not trust this certificate", keys_file, verdict->distrust.text);
-    if (verdict->is_from_cluster)
-        return CTL_OK;
-    return ctl_fail(CTL_UNPROVEN,
-                    "anyone can make such signatures: compare the keys with those of your cluster (--keys)");
+    if (ctl->flags.keys != NULL) {
+        if (certificate_check_keys(&finding->certificate, keys, &finding->why) != OK)
+            finding->verdict = VERDICT_UNCHECKED;
+    } else if (!is_from_cluster) {
+        conclude(finding, VERDICT_UNCHECKED,
+                 "anyone can make such signatures; give the keys of the cluster with --keys");
+    }
+}
+
+/* Appends the lines that a reader in a hurry sees. A true certificate of nothing must not pass for a success. */
+static void append_heading(const struct finding *finding, struct buf *out)
+{
+    if (finding->verdict == VERDICT_VALID && summary_count(&finding->certificate) == 0)
+        buf_append_string(out,
+                          "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
+
+    buf_printf(out, "%s: ", verdicts[finding->verdict].heading);
+    if (finding->verdict == VERDICT_VALID)
+        summary_append_claim(&finding->certificate, out);
+    else
+        client_append_plain(bytes_of_string(finding->why.text), out);
+    buf_append_string(out, ".\n");
+}
+
+static int print_finding(const struct ctl *ctl, const struct finding *finding)
+{
+    const struct certificate *certificate = &finding->certificate;
+    struct buf out = BUF_INIT;
+    append_heading(finding, &out);
+
+    /* Whoever gives no keys wants to read the certificate. Otherwise only a valid one may speak. */
+    bool is_only_read = finding->is_read && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
+    if (is_only_read) {
+        buf_append_string(&out, "The certificate says that ");
+        summary_append_claim(certificate, &out);
+        buf_append_string(&out, ".\n");
+    }
+    if (finding->verdict == VERDICT_VALID || is_only_read) {
+        summary_append(certificate, finding->named, &out);
+        buf_append_string(&out,
+                          ctl->flags.keys != NULL
+                              ? "\nA majority of the replicas has signed this, with keys that were saved before.\n"
+                              : "\nThe keys were not compared with saved ones.\n");
+        summary_append_consumers(certificate, &out);
+    }
+
+    if (finding->is_read && ctl->flags.is_verbose)
+        summary_append_details(certificate, &out);
+    return ctl_write_take(&out);
+}
+
+/* Prints the finding as JSON. It includes `document`, the text of the certificate, if that could be read. */
+static int write_finding(const struct ctl *ctl, const struct finding *finding, struct bytes document)
+{
+    struct buf json = BUF_INIT;
+    buf_put_u8(&json, '{');
+    jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
+    if (finding->verdict == VERDICT_VALID)
+        jwrite_member_null(&json, "detail");
+    else
+        jwrite_member_text(&json, "detail", finding->why.text);
+    jwrite_member_bool(&json, "keys_checked", finding->verdict == VERDICT_VALID && ctl->flags.keys != NULL);
+    jwrite_member_bool(&json, "names_checked", finding->named != NULL);
+
+    struct arena arena;
+    arena_init(&arena);
+    if (finding->is_read) {
+        const uint8_t *start = memchr(document.data, '{', document.len); /* after any byte order mark */
+        jwrite_key(&json, "certificate");
+        buf_append_bytes(&json,
+                         jvalue_compact(bytes_of(start, document.len - (size_t)(start - document.data)), &arena));
+    } else {
+        jwrite_member_null(&json, "certificate");
+    }
+    arena_done(&arena);
+    buf_put_u8(&json, '}');
+
+    int code = ctl_write_json(ctl, buf_bytes(&json), NULL);
+    buf_done(&json);
+    return code;
 }
 
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
@@ -373,25 +319,26 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
 int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster)
 {
     struct buf document = BUF_INIT;
-    struct arena arena;
-    struct verdict verdict = {.is_from_cluster = is_from_cluster};
     struct why why = {.text = ""};
-    int code = CTL_OK;
-    arena_init(&arena);
-    if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    else if (certificate_verify(buf_bytes(&document), &arena, &verdict.certificate, &why) != OK)
-        code = ctl_fail(CTL_REFUSED, "%s: %s", path, why.text);
-    else
-        code = check_names(ctl, path, verdict.certificate.parts[0].statement.job, &arena, &verdict.named);
-    if (code == CTL_OK) {
-        struct saved_keys saved = read_keys(keys, verdict.certificate.parts[0].statement.cluster, &arena);
-        verdict.has_saved_keys = check_keys(&verdict.certificate, &saved, &verdict.distrust) == OK;
-        code = report(ctl, &verdict, buf_bytes(&document));
+    if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK) {
+        buf_done(&document);
+        return ctl_fail(CTL_LOCAL, "%s", why.text);
     }
+
+    /* The first check that fails decides. The keys come last, because only they can leave the question open. */
+    struct finding finding = {.verdict = VERDICT_VALID};
+    struct arena arena;
+    arena_init(&arena);
+    check_document(buf_bytes(&document), &arena, &finding);
+    int code = finding.verdict == VERDICT_VALID ? check_names(ctl, path, &arena, &finding) : CTL_OK;
+    if (finding.verdict == VERDICT_VALID)
+        check_keys(ctl, keys, is_from_cluster, &finding);
+
+    if (code == CTL_OK)
+        code = ctl->is_json ? write_finding(ctl, &finding, buf_bytes(&document)) : print_finding(ctl, &finding);
     arena_done(&arena);
     buf_done(&document);
-    return code;
+    return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
 }
 
 int ctl_run_certificate_verify(struct ctl *ctl)

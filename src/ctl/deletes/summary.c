@@ -21,17 +21,24 @@ static void print_time(uint64_t wall_ms, struct buf *out)
     buf_printf(out, "%.*s %.*s UTC", day, text, (int)strcspn(text + day + 1, "Z"), text + day + 1);
 }
 
+uint64_t summary_count(const struct certificate *certificate)
+{
+    const struct msg_delete_record *record = certificate->parts[0].statement.record;
+    if (record == NULL)
+        return certificate_sum(certificate).messages;
+    return delete_is_edit(&record->origin) ? 1 : record->deleted_count + record->already_deleted;
+}
+
 void summary_append_claim(const struct certificate *certificate, struct buf *out)
 {
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
-    uint64_t count =
-        record == NULL ? certificate_sum(certificate).messages : record->deleted_count + record->already_deleted;
+    uint64_t count = summary_count(certificate);
     bool is_edit = record != NULL && delete_is_edit(&record->origin);
     if (is_edit)
         buf_append_string(out, "the old text of a message");
     else
         buf_append_string(out, client_plural(count, "message").text);
-    buf_printf(out, " %s erased from all nodes", is_edit || count == 1 ? "was" : "were");
+    buf_printf(out, " %s erased from all nodes", count == 1 ? "was" : "were");
 }
 
 static void print_delete(const struct msg_delete_record *record, struct buf *out)
@@ -116,11 +123,12 @@ static void print_given(const char *label, struct bytes text, struct buf *out)
 
 static void print_remains(const struct certificate *certificate, struct buf *out)
 {
-    const char *words[CERTIFICATE_REMAINS_MAX];
-    uint32_t count = certificate_list_remains(certificate, words);
     buf_append_string(out, "\n\nWhat remains:\n");
-    for (uint32_t i = 0; i < count; i++)
-        buf_printf(out, "- %s\n", words[i]);
+    for (uint32_t i = 0; i < certificate->remains_count; i++) {
+        buf_append_string(out, "- ");
+        client_append_plain(certificate->remains[i], out);
+        buf_put_u8(out, '\n');
+    }
 }
 
 void summary_append_consumers(const struct certificate *certificate, struct buf *out)
@@ -131,11 +139,11 @@ void summary_append_consumers(const struct certificate *certificate, struct buf 
         buf_append_string(
             out, "- Consumers may have copies. The issuer could not tell whether they have confirmed the delete.\n");
     if (certificate->consumers_confirmed > 0)
-        buf_printf(out, "- Consumers that say that they have deleted their copies: %u. No node can check that.\n",
-                   certificate->consumers_confirmed);
+        buf_printf(out, "- Consumers that say that they have deleted their copies: %llu. No node can check that.\n",
+                   (unsigned long long)certificate->consumers_confirmed);
     if (certificate->consumers_pending > 0)
-        buf_printf(out, "- Consumers that have not confirmed the delete, and may still have copies: %u.\n",
-                   certificate->consumers_pending);
+        buf_printf(out, "- Consumers that have not confirmed the delete, and may still have copies: %llu.\n",
+                   (unsigned long long)certificate->consumers_pending);
 }
 
 void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out)
@@ -164,8 +172,7 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     buf_append_string(out, "\ncluster ");
     client_append_plain(bytes_of_string(first->cluster), out);
-    buf_printf(out, "; at least %s signed for each slot\n",
-               client_plural(certificate_count_signers(certificate), "node").text);
+    buf_put_u8(out, '\n');
     for (uint32_t i = 0; i < first->removed_count; i++)
         buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
     for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;

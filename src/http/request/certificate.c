@@ -65,7 +65,9 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
     certificate.are_consumers_unknown = !issuing->confirmations->is_known;
     buf_clear(&req->out);
-    certificate_write(&certificate, node_key(node), &req->out);
+    enum err err = certificate_write(&certificate, node_key(node), &req->out, why);
+    if (err != OK)
+        return err;
     return certificate_verify(buf_bytes(&req->out), arena, &(struct certificate){0}, why);
 }
 

@@ -355,12 +355,10 @@ def test_certificate(cluster):
             file.write(text)
     check(len(json.loads(good(cluster, "certificate", "keys", "-o", "json"))["keys"]) == 3, "keys")
     shown = json.loads(good(cluster, "certificate", "verify", path, "--keys", keys, "-o", "json"))
-    check(
-        shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["remains"]["removed_nodes"] == [],
-        str(shown),
-    )
+    check(shown["verdict"] == "valid" and shown["keys_checked"], str(shown))
+    check(shown["certificate"]["remains"]["removed_nodes"] == [], str(shown))
     code, out, _ = ctl(cluster, "certificate", "verify", path, "-o", "json")
-    check(code == 8 and json.loads(out)["keys_saved"] is None, f"{code} {out}")
+    check(code == 8 and json.loads(out)["verdict"] == "cannot_be_checked", f"{code} {out}")
 
 
 def test_node_refusals(cluster):

@@ -47,9 +47,9 @@ void sample_init(struct sample *sample)
 void sample_be_job(struct sample *sample)
 {
     static const struct certificate_slot slots[] = {
-        {0, 2, 1750000060000, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000},
-        {1, 2, 1750000060002, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001},
-        {2, 2, 1750000060001, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002}};
+        {0, 2, 1750000060000, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000, {0}},
+        {1, 2, 1750000060002, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001, {0}},
+        {2, 2, 1750000060001, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002, {0}}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
     sample->job = (struct certificate_job){.id = bytes_of_string("delete-0123456789abcdef"),
                                            .origin.operator_name = sample->record.origin.operator_name,
@@ -87,9 +87,14 @@ void sample_sign(struct sample *sample)
     }
 }
 
-void sample_write(struct sample *sample, struct buf *out)
+void sample_issue(const struct sample *sample, int issuer, struct buf *out)
 {
     buf_clear(out);
+    ck_assert_int_eq(certificate_write(&sample->certificate, sample->keys[issuer], out, NULL), OK);
+}
+
+void sample_write(struct sample *sample, struct buf *out)
+{
     sample_sign(sample);
-    certificate_write(&sample->certificate, sample->keys[0], out);
+    sample_issue(sample, 0, out);
 }

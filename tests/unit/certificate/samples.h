@@ -26,6 +26,8 @@ void sample_be_job(struct sample *sample);
 void sample_done(struct sample *sample);
 /* Signs the statements of all members. */
 void sample_sign(struct sample *sample);
+/* Replaces the content of out with the document, signed with keys[issuer]. */
+void sample_issue(const struct sample *sample, int issuer, struct buf *out);
 /* Signs all, and replaces the content of out with the document. */
 void sample_write(struct sample *sample, struct buf *out);
 

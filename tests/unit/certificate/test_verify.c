@@ -4,8 +4,11 @@
 #include <stdlib.h>
 
 #include "base/rng.h"
+#include "certificate/document.h"
+#include "certificate/key.h"
 #include "samples.h"
 #include "suites.h"
+#include "text/base64.h"
 
 static enum err verify(const struct buf *document, struct why *why)
 {
@@ -39,7 +42,7 @@ START_TEST(a_written_certificate_can_be_read)
     ck_assert_uint_eq(statement->record->ranges[1].start, 205);
     ck_assert(bytes_is_equal(statement->record->origin.reason, sample.record.origin.reason));
     ck_assert_uint_eq(statement->removed[0], 9);
-    ck_assert_uint_eq(certificate_count_signers(&found), 3);
+    ck_assert(bytes_has_prefix(found.remains[0], bytes_of_string("Backups that began before")));
     arena_done(&arena);
     buf_done(&document);
     sample_done(&sample);
@@ -201,7 +204,7 @@ static void try_changes(const struct buf *first, const struct buf *second)
             continue;
         }
         tried++;
-        ck_assert_msg(verify(&changed, NULL) == ERR_BAD_FORMAT, "accepted:\n%s", buf_string(&changed));
+        ck_assert_msg(verify(&changed, NULL) != OK, "accepted:\n%s", buf_string(&changed));
     }
     buf_done(&changed);
 }
@@ -282,23 +285,21 @@ START_TEST(an_issuer_cannot_change_what_members_signed)
     sample_init(&sample);
     sample_sign(&sample);
     sample.parts[1].statement.incarnation++;
-    certificate_write(&sample.certificate, sample.keys[0], &document);
+    sample_issue(&sample, 0, &document);
     ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
     ck_assert_str_eq(why.text, "the signature of node 2 is not valid");
 
     sample_sign(&sample);
     sample.record.ranges_count = 1;
-    buf_clear(&document);
-    certificate_write(&sample.certificate, sample.keys[0], &document);
+    sample_issue(&sample, 0, &document);
     ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
     ck_assert_str_eq(why.text, "the signature of node 1 is not valid");
 
     sample.record.ranges_count = 2;
     sample.parts[1] = sample.parts[0];
-    buf_clear(&document);
-    certificate_write(&sample.certificate, sample.keys[0], &document);
+    sample_issue(&sample, 0, &document);
     ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
-    ck_assert_str_eq(why.text, "the members are not in ascending order");
+    ck_assert_str_eq(why.text, "node 1 is listed twice");
     buf_done(&document);
     sample_done(&sample);
 }
@@ -308,7 +309,7 @@ static void expect_refusal(struct sample *sample, const char *error)
 {
     struct buf document = BUF_INIT;
     struct why why = {.text = ""};
-    certificate_write(&sample->certificate, sample->keys[2], &document);
+    sample_issue(sample, 2, &document);
     ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
     ck_assert_str_eq(why.text, error);
     buf_done(&document);
@@ -351,15 +352,90 @@ START_TEST(an_insider_cannot_change_when_a_job_ran)
 }
 END_TEST
 
-START_TEST(a_key_that_nodes_share_counts_once)
+/* Replaces a text in the certificate of a job, and signs the document again with the key of node 1. */
+static void expect_forgery(const char *old, const char *new, const char *error)
 {
     struct sample sample;
+    struct buf document = BUF_INIT;
     sample_init(&sample);
     sample_be_job(&sample);
+    sample.certificate.consumers_pending = 1;
+    sample_write(&sample, &document);
+    const char *found = strstr(buf_string(&document), old);
+    ck_assert_ptr_nonnull(found);
+    replace(&document, (size_t)(found - buf_string(&document)), strlen(old), bytes_of_string(new));
+
+    struct arena arena;
+    const struct jvalue *parsed;
+    struct buf text = BUF_INIT;
+    uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
+    arena_init(&arena);
+    ck_assert_int_eq(canonical_parse(buf_bytes(&document), &arena, &parsed, NULL), OK);
+    document_append_issuer_text(parsed, &text);
+    key_sign(sample.keys[0], buf_bytes(&text), signature);
+    size_t at = (size_t)(jvalue_find(parsed, "signature")->raw.data - document.data) + 1;
+    base64_encode(bytes_of(signature, sizeof(signature)), document.data + at);
+
+    struct why why = {.text = ""};
+    ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
+    ck_assert_str_eq(why.text, error);
+    arena_done(&arena);
+    buf_done(&text);
+    buf_done(&document);
+    sample_done(&sample);
+}
+
+START_TEST(an_issuer_cannot_change_the_total)
+{
+    const char *error = "'total' does not follow from what the members have signed";
+    expect_forgery("\"messages\": 2514", "\"messages\": 5000", error);
+    expect_forgery("\"purged_at\": \"2025", "\"purged_at\": \"2020", error);
+    expect_forgery("\"total\": {", "\"total\": {\"note\": \"and backups\",", error);
+}
+END_TEST
+
+START_TEST(an_issuer_cannot_add_a_text)
+{
+    expect_forgery("\"claim\"", "\"note\": \"and backups\", \"claim\"", "the signature of node 1 is not valid");
+    expect_forgery("Backups that", "No backups that", "the signature of node 1 is not valid");
+    expect_forgery("\"member\"", "\"note\": 1, \"member\"", "item 1 of 'members' has the wrong form");
+    expect_forgery("\"pending\"", "\"note\": 1, \"pending\"", "'consumers' has the wrong form");
+}
+END_TEST
+
+START_TEST(a_count_above_2_53_is_not_rounded)
+{
+    struct sample sample;
+    struct buf document = BUF_INIT;
+    sample_init(&sample);
+    sample.record.deleted_count = CANONICAL_NUMBER_MAX;
+    sample.record.already_deleted = CANONICAL_NUMBER_MAX + 2;
+    sample_write(&sample, &document);
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"deleted_count\": 9007199254740991,"));
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"already_deleted\": \"9007199254740993\","));
+
+    struct arena arena;
+    struct certificate found;
+    arena_init(&arena);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &found, NULL), OK);
+    ck_assert_uint_eq(found.parts[0].statement.record->already_deleted, CANONICAL_NUMBER_MAX + 2);
+    arena_done(&arena);
+    buf_done(&document);
+    sample_done(&sample);
+}
+END_TEST
+
+/* The texts come from the disk. */
+START_TEST(a_text_that_is_not_utf8_is_not_signed)
+{
+    struct sample sample;
+    struct buf document = BUF_INIT;
+    sample_init(&sample);
+    sample.record.origin.reason = bytes_of_string("\xff");
     sample_sign(&sample);
-    ck_assert_uint_eq(certificate_count_signers(&sample.certificate), 2);
-    certificate_key_public(sample.keys[1], sample.parts[2].public_key);
-    ck_assert_uint_eq(certificate_count_signers(&sample.certificate), 1);
+    ck_assert(!certificate_is_signed(&sample.parts[0]));
+    ck_assert_int_eq(certificate_write(&sample.certificate, sample.keys[0], &document, NULL), ERR_BAD_FORMAT);
+    ck_assert_uint_eq(document.len, 0);
     sample_done(&sample);
 }
 END_TEST
@@ -379,12 +455,12 @@ START_TEST(the_certificate_of_a_job_covers_every_slot)
                 {"slot 1 needs the statements of 2 replicas, but has 1", 2, 2, 3, 0, 0, 0},
                 {"slot 2 needs the statements of 2 replicas, but has 1", 3, 1, 3, 0, 0, 0},
                 {"slot 3 needs the statements of 1 replicas, but has 0", 3, 2, 4, 0, 0, 0},
-                {"the slots of node 2 are not in ascending order", 3, 2, 2, 0, 0, 0},
-                {"a cluster cannot have 0 slots", 3, 2, 0, 0, 0, 0},
-                {"a cluster cannot have 4097 slots", 3, 2, 4097, 0, 0, 0},
+                {"item 2 of 'members' has the wrong form", 3, 2, 2, 0, 0, 0},
+                {"the number of slots is not between 1 and 4096", 3, 2, 0, 0, 0, 0},
+                {"the number of slots is not between 1 and 4096", 3, 2, 4097, 0, 0, 0},
                 {"node 3 and another one state different things about slot 2", 3, 2, 3, 1, 0, 0},
                 {"node 3 and another one state different things about slot 2", 3, 2, 3, 0, 0, 1},
-                {"the slots of node 3 are not in ascending order", 3, 2, 3, 0, -1, 0}};
+                {"item 3 of 'members' has the wrong form", 3, 2, 3, 0, -1, 0}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct buf document = BUF_INIT;
         struct why why = {.text = ""};
@@ -408,18 +484,21 @@ END_TEST
 START_TEST(errors_say_what_is_wrong)
 {
     static const struct {
-        const char *text, *error;
-    } rows[] = {{"", "not a certificate: "},
-                {"{\"a\":1}", "not a certificate: it has 0 members"},
-                {"{\"format\":\"lethe-certificate-2\"}", "this version does not know its 'format'"},
-                {"[]", "not a certificate: it has 0 members"},
-                {"{\"members\":[1]}", "it does not have the members of a certificate"},
-                {"{\"members\":[{}],\"members\":[]}", "not a certificate: "}};
+        const char *text;
+        enum err err;
+        const char *error;
+    } rows[] = {
+        {"", ERR_BAD_FORMAT, "it is no certificate: "},
+        {"[]", ERR_BAD_FORMAT, "it is no certificate: it has no 'format'"},
+        {"{\"format\":\"lethe-certificate-2\"}", ERR_NOT_SUPPORTED, "this version does not know its 'format'"},
+        {"{\"format\":\"lethe-certificate-1\"}", ERR_BAD_FORMAT, "it names no cluster"},
+        {"{\"format\":\"lethe-certificate-1\",\"delete\":{\"cluster\":\"\"}}", ERR_BAD_FORMAT, "'members' is not"},
+        {"{\"members\":[{}],\"members\":[]}", ERR_BAD_FORMAT, "it is no certificate: "}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct why why;
         struct buf document = BUF_INIT;
         buf_append_string(&document, rows[i].text);
-        ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
+        ck_assert_int_eq(verify(&document, &why), rows[i].err);
         ck_assert_msg(strncmp(why.text, rows[i].error, strlen(rows[i].error)) == 0, "%s", why.text);
         buf_done(&document);
     }
@@ -473,7 +552,8 @@ START_TEST(the_largest_job_fits)
                                              9007199254740991,
                                              9007199254740991,
                                              1750000000100,
-                                             1750000003000};
+                                             1750000003000,
+                                             {0}};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++) {
         parts[i] = sample.parts[0];
         parts[i].statement.node = 65000 + i;
@@ -484,7 +564,7 @@ START_TEST(the_largest_job_fits)
     }
     sample.certificate.parts = parts;
     sample.certificate.parts_count = ARRAY_LEN(parts);
-    certificate_write(&sample.certificate, sample.keys[0], &document);
+    sample_issue(&sample, 0, &document);
     ck_assert_msg(verify(&document, &why) == OK, "%s", why.text);
     free(slots);
     buf_done(&document);
@@ -503,7 +583,7 @@ START_TEST(the_issuer_signs_the_consumers)
     sample_sign(&sample);
     sample.certificate.consumers_confirmed = 3;
     sample.certificate.consumers_pending = 1;
-    certificate_write(&sample.certificate, sample.keys[2], &document);
+    sample_issue(&sample, 2, &document);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), OK);
     ck_assert(read.consumers_confirmed == 3 && read.consumers_pending == 1);
     memcpy(strstr(buf_string(&document), "\"pending\": 1"), "\"pending\": 0", 12);
@@ -524,7 +604,8 @@ Suite *suite_verify(void)
                       no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
                       an_issuer_cannot_change_what_members_signed, a_majority_must_sign, the_layout_does_not_matter,
                       the_issuer_signs_the_consumers, an_insider_cannot_change_when_a_job_ran,
-                      a_key_that_nodes_share_counts_once, the_certificate_of_a_job_covers_every_slot,
-                      no_certificate_says_that_names_are_gone, errors_say_what_is_wrong, the_largest_delete_fits,
-                      the_largest_job_fits);
+                      an_issuer_cannot_change_the_total, the_certificate_of_a_job_covers_every_slot,
+                      an_issuer_cannot_add_a_text, a_count_above_2_53_is_not_rounded,
+                      a_text_that_is_not_utf8_is_not_signed, no_certificate_says_that_names_are_gone,
+                      errors_say_what_is_wrong, the_largest_delete_fits, the_largest_job_fits);
 }

@@ -2,6 +2,7 @@
 /* certificate get, keys and verify. */
 #include "probe.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,9 +53,10 @@ static int verify(struct probe *probe, const char *lines)
     ck_assert_uint_eq(found.parts_count, 3);
     for (const char *at = lines; *at != '\0'; at++) {
         char text[CERTIFICATE_KEY_TEXT_SIZE] = {*at};
-        if (*at >= 'X' && *at <= 'Z')
+        bool is_word = !isalnum(at[1]) && (at == lines || isspace(at[-1]));
+        if (*at >= 'X' && *at <= 'Z' && is_word)
             certificate_key_format(found.parts[*at - 'X'].public_key, text);
-        buf_append_string(&keys, *at == 'C' ? CLUSTER : text);
+        buf_append_string(&keys, *at == 'C' && is_word ? CLUSTER : text);
     }
     char *folder = unit_temp_dir(), path[4096];
     snprintf(path, sizeof(path), "%s/keys", folder);
@@ -69,30 +71,31 @@ static int verify(struct probe *probe, const char *lines)
 START_TEST(verify_compares_the_keys)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X\nC 5 2 Z\nC 3 2 Y\nother 5 1 X\nC 3 3 Z"), CTL_OK);
+    ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X a\nC 5 2 Z c\nC 3 2 Y b\nother 9 1 X\nC 3 3 Z c"), CTL_OK);
     ck_assert(probe_said(&probe, "VALID: 101 messages were erased from all nodes.\n\n"
                                  "Channel:     2/room-1\n"
                                  "What:        100 messages, and 1 deleted before; seq 1-100 205\n"));
     static const struct {
-        const char *lines, *error;
-    } rows[] = {
-        {"", "it has no key of the certificate's cluster"},
-        {"other 3 1 X\nother 3 2 Y\nother 3 3 Z\n", "it has no key of the certificate's cluster"},
-        {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it lacks the key that signed for node 3"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it lacks the key that signed for node 3"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it lacks the key that signed for node 3"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it lacks the key that signed for node 3"},
-        {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it lacks the key that signed for node 3"},
-        {"C 3 1 X\nC 6 2 Y\nC 3 3 Z\n", "the cluster has 6 replicas, and a majority must sign, but only 3 did"}};
+        const char *lines, *missing;
+    } rows[] = {{"", "no key is of the certificate's cluster"},
+                {"other 3 1 X a\nother 3 2 Y b\nother 3 3 Z c\n", "no key is of the certificate's cluster"},
+                {"C 3 1 X a\nC 3 2 Y b\nother 3 3 Z c\n", "the key that signed for node 3 is not saved"},
+                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Y c\n", "the key that signed for node 3 is not saved"},
+                {"C 3 1 X a\nC 3 2 Y b\nC 3 4 Z c\n", "the key that signed for node 3 is not saved"},
+                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3Z c\n", "line 4 of the keys is damaged"},
+                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3 Z\n", "line 4 of the keys is damaged"},
+                {"C 6 1 X a\nC 6 2 Y b\nC 6 3 Z c\n", "the cluster has had 6 replicas, and only 3 signed.\n"},
+                {"C 3 1 X a\nC 6 2 Y b\nC 3 3 Z c\n", "and only 3 signed. That was enough while it had 3: "}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
-        ck_assert(probe_told(&probe, rows[i].error));
-        ck_assert(probe_told(&probe, "do not trust this certificate"));
-        ck_assert(probe_said(&probe, "NOT VALID") && !probe_said(&probe, "erased"));
+        ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_UNPROVEN);
+        ck_assert_msg(probe_said(&probe, rows[i].missing), "%s", probe.out);
+        ck_assert(probe_said(&probe, "CANNOT BE CHECKED: ") && !probe_said(&probe, "erased"));
     }
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID), CTL_UNPROVEN);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE"), CTL_REFUSED);
-    ck_assert(probe_told(&probe, "LICENSE: not a certificate: "));
+    ck_assert(probe_said(&probe, "FORGED: it is no certificate: "));
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE", "-o", "json"), CTL_REFUSED);
+    ck_assert(probe_said(&probe, "\"forged\""));
 }
 END_TEST
 
@@ -100,9 +103,10 @@ END_TEST
 START_TEST(the_keys_of_one_name_count_once)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_REFUSED);
-    ck_assert(probe_told(&probe, "a majority must sign, but only 1 did"));
-    ck_assert_int_eq(verify(&probe, "C 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db1\n"), CTL_REFUSED);
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_UNPROVEN);
+    ck_assert(probe_said(&probe, "and only 1 signed"));
+    ck_assert_int_eq(verify(&probe, "C 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db1\n"), CTL_UNPROVEN);
+    ck_assert_int_eq(verify(&probe, "C 1 1 X -\nC 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db1\n"), CTL_UNPROVEN);
     ck_assert_int_eq(verify(&probe, "C 3 1 X db1\nC 3 2 Y db2\nC 3 3 Z db1\n"), CTL_OK);
     ck_assert_int_eq(verify(&probe, "C 5 9 " KEY " db1\nC 5 1 X db1\nC 5 2 Y db2\nC 5 3 Z db3\n"), CTL_OK);
 }
@@ -111,8 +115,8 @@ END_TEST
 START_TEST(keys_and_salt_may_have_windows_line_ends)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(verify(&probe, "C 3 1 X\r\nC 3 2 Y db2\r\nC 3 3 Z db3\r\n"), CTL_OK);
-    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\r\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_REFUSED);
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\r\nC 3 2 Y db2\r\nC 3 3 Z db3\r\n"), CTL_OK);
+    ck_assert_int_eq(verify(&probe, "C 3 1 X db1\r\nC 3 2 Y db1\nC 3 3 Z db1\n"), CTL_UNPROVEN);
     struct buf document = BUF_INIT;
     char *folder = unit_temp_dir(), path[4096], salt_path[4096];
     snprintf(path, sizeof(path), "%s/job", folder);
@@ -155,8 +159,8 @@ START_TEST(verify_says_what_a_job_has_deleted)
     ck_assert_msg(
         probe_said(
             &probe,
-            "UNPROVEN: the certificate says that 2,514 messages were erased from all nodes, but its keys were not "
-            "checked.\n\n"
+            "CANNOT BE CHECKED: anyone can make such signatures; give the keys of the cluster with --keys.\n"
+            "The certificate says that 2,514 messages were erased from all nodes.\n\n"
             "Whose:       users whom the certificate does not name; check a name with --from-uid\n"
             "What:        2,514 messages: all that were stored before the job began at 2025-06-15 15:06:40.098 UTC\n"
             "Where:       all channels of type 0 whose id begins with room-; those that became empty were removed\n"
@@ -166,7 +170,7 @@ START_TEST(verify_says_what_a_job_has_deleted)
             "Deleted:     2025-06-15 15:06:43.002 UTC\n"
             "Gone by:     2025-06-15 15:07:40.002 UTC, from the files of 3 nodes\n\n"
             "What remains:\n"
-            "- Backups that began before the delete can have the messages.\n"),
+            "- Backups that began before the job ended can have the messages.\n"),
         "%s", probe.out);
     ck_assert(probe_said(&probe, "- The disks of removed nodes") && !probe_said(&probe, "MCowBQ"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--verbose"), CTL_UNPROVEN);

@@ -127,7 +127,7 @@ static struct certificate certify(struct rig *rig, struct arena *arena)
         }
     }
     ck_assert_uint_gt(certificate.parts_count, 0);
-    certificate_write(&certificate, rig->key, &document);
+    ck_assert_int_eq(certificate_write(&certificate, rig->key, &document, NULL), OK);
     struct bytes copy = arena_copy(arena, buf_bytes(&document));
     buf_done(&document);
     ck_assert_msg(certificate_verify(copy, arena, &ret, &why) == OK, "%s", why.text);

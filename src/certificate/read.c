@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Converts a parsed document into a struct certificate.
+ *
+ * The fields that every member has signed are read leniently: they are only shown, and a missing one becomes 0. All others
+ * are read strictly, because one node alone can write them. So it cannot make a document carry a text of its own. */
+#include <string.h>
+
+#include "certificate/document.h"
+#include "certificate/words.h"
+#include "text/base64.h"
+#include "text/number.h"
+#include "text/times.h"
+
+/* The last millisecond of the year 9999, where RFC 3339 ends. */
+#define TIME_MAX_MS 253402300799999ull
+
+/* ---- values ------------------------------------------------------------------------------------- */
+
+static const struct jvalue *find(const struct jvalue *object, const char *name)
+{
+    return object == NULL || object->kind != JVALUE_OBJECT ? NULL : jvalue_find(object, name);
+}
+
+static bool has_kind(const struct jvalue *value, enum jvalue_kind kind)
+{
+    return value != NULL && value->kind == kind;
+}
+
+static bool is_object_of(const struct jvalue *value, uint32_t count)
+{
+    return has_kind(value, JVALUE_OBJECT) && value->count == count;
+}
+
+static struct bytes get_text(const struct jvalue *object, const char *name)
+{
+    const struct jvalue *value = find(object, name);
+    return has_kind(value, JVALUE_STRING) ? value->string : BYTES_NONE;
+}
+
+/* A large count is a string of digits. */
+static uint64_t get_count(const struct jvalue *object, const char *name)
+{
+    uint64_t count = 0;
+    if (!canonical_get_number(find(object, name), &count))
+        (void)number_parse(get_text(object, name), UINT64_MAX, &count);
+    return count;
+}
+
+static bool get_bool(const struct jvalue *object, const char *name)
+{
+    return has_kind(find(object, name), JVALUE_TRUE);
+}
+
+/* Sets each of the fields to the string of the same name in the JSON object. */
+static void get_texts(const struct jvalue *object, struct fields fields)
+{
+    for (uint32_t i = 0; i < fields.count; i++)
+        *fields_bytes(fields, i) = get_text(object, fields.table[i].name);
+}
+
+static uint64_t get_time(const struct jvalue *object, const char *name)
+{
+    uint64_t wall_ms = 0;
+    return times_parse(get_text(object, name), 0, &wall_ms) ? wall_ms : 0;
+}
+
+static uint64_t get_hex(const struct jvalue *object, const char *name)
+{
+    struct bytes text = get_text(object, name);
+    uint64_t value = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        value = value << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
+    }
+    return value;
+}
+
+static uint64_t take_number(struct bytes *text, char end)
+{
+    uint64_t value = 0;
+    (void)number_parse(words_take(text, end), UINT64_MAX, &value);
+    return value;
+}
+
+/* ---- what every member signs -------------------------------------------------------------------- */
+
+/* Parses a list of node ids such as "1,2,3". */
+static struct node_set read_node_set(struct bytes text)
+{
+    struct node_set nodes = {0};
+    while (text.len > 0)
+        node_set_add(&nodes, (uint32_t)take_number(&text, ','));
+    return nodes;
+}
+
+/* Parses deleted ranges such as "1-100 205-205" into the record. */
+static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_record *record)
+{
+    uint32_t count = text.len == 0 ? 0 : (uint32_t)words_count(text, ' ');
+    struct range *ranges = arena_alloc(arena, count * sizeof(*ranges));
+    for (uint32_t i = 0; i < count; i++) {
+        ranges[i].start = take_number(&text, '-');
+        ranges[i].end = take_number(&text, ' ');
+    }
+    record->ranges = ranges;
+    record->ranges_count = count;
+}
+
+/* Parses the field "delete" of a document. */
+static const struct msg_delete_record *read_record(const struct jvalue *object, struct arena *arena)
+{
+    struct msg_delete_record *record = arena_zero(arena, sizeof(*record));
+    struct bytes id = get_text(object, "delete_id");
+    record->slot = (uint32_t)take_number(&id, '-');
+    record->log_index = take_number(&id, '-');
+    record->channel.type = (uint8_t)get_count(object, "channel_type");
+    record->channel.id = get_text(object, "channel_id");
+    read_seqs(get_text(object, "seqs"), arena, record);
+    record->deleted_count = get_count(object, "deleted_count");
+    record->already_deleted = get_count(object, "already_deleted");
+    record->origin.replaced_version = get_count(object, "replaced_version");
+    record->deleted_at_ms = get_time(object, "deleted_at");
+    get_texts(object, delete_origin_texts(&record->origin));
+    return record;
+}
+
+static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
+{
+    return get_bool(find(job, "withheld"), name) ? condition : 0;
+}
+
+/* Parses the field "job" of a document. */
+static const struct certificate_job *read_job(const struct jvalue *object, struct arena *arena)
+{
+    struct certificate_job *job = arena_zero(arena, sizeof(*job));
+    uint64_t type, slots = 0;
+    job->id = get_text(object, "job_id");
+    get_texts(object, delete_origin_given(&job->origin));
+    job->selection.before_ms = get_time(object, "before");
+    job->selection.channel_type =
+        type_filter_of(canonical_get_number(find(object, "channel_type"), &type) ? (uint8_t)type : CHANNEL_TYPE_ANY);
+    job->selection.channel_prefix = get_text(object, "channel_prefix");
+    job->selection.forget_channels = get_bool(object, "forget_channels");
+    job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
+                              get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
+                              get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
+    job->selection.names_hash = get_text(object, "names_hash");
+    job->has_blocked = get_bool(object, "block");
+    (void)canonical_get_number(find(object, "slots"), &slots);
+    job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
+    return job;
+}
+
+static void read_removed(const struct jvalue *list, struct arena *arena, struct certificate_statement *statement)
+{
+    if (!has_kind(list, JVALUE_ARRAY))
+        return;
+    uint64_t *nodes = arena_zero(arena, list->count * sizeof(*nodes));
+    for (const struct jvalue *item = list->first; item != NULL; item = item->next)
+        statement->removed_count += canonical_get_number(item, &nodes[statement->removed_count]);
+    statement->removed = nodes;
+}
+
+static void read_sentences(const struct jvalue *list, struct arena *arena, struct certificate *certificate)
+{
+    if (!has_kind(list, JVALUE_ARRAY))
+        return;
+    struct bytes *sentences = arena_zero(arena, list->count * sizeof(*sentences));
+    for (const struct jvalue *item = list->first; item != NULL; item = item->next)
+        if (item->kind == JVALUE_STRING)
+            sentences[certificate->remains_count++] = item->string;
+    certificate->remains = sentences;
+}
+
+/* Reads the part of the statements that is the same for all members. */
+static enum err read_shared(const struct jvalue *document, struct arena *arena, struct certificate_statement *ret,
+                            struct why *why)
+{
+    if (!has_kind(find(document, "format"), JVALUE_STRING))
+        return why_set(why, ERR_BAD_FORMAT, "it is no certificate: it has no 'format'");
+    struct bytes format = get_text(document, "format");
+    bool is_job = bytes_is_equal(format, bytes_of_string(DOCUMENT_JOB_FORMAT));
+    if (!is_job && !bytes_is_equal(format, bytes_of_string(DOCUMENT_DELETE_FORMAT)))
+        return why_set(why, ERR_NOT_SUPPORTED, "this version does not know its 'format': try a newer one");
+
+    const struct jvalue *subject = find(document, is_job ? "job" : "delete");
+    if (!has_kind(find(subject, "cluster"), JVALUE_STRING))
+        return why_set(why, ERR_BAD_FORMAT, "it names no cluster");
+    *ret = (struct certificate_statement){.cluster = arena_string(arena, get_text(subject, "cluster")),
+                                          .job = is_job ? read_job(subject, arena) : NULL,
+                                          .record = is_job ? NULL : read_record(subject, arena)};
+    read_removed(find(find(document, "remains"), "removed_nodes"), arena, ret);
+
+    if (is_job && (ret->job->slots_count == 0 || ret->job->slots_count > SLOTS_MAX))
+        return why_set(why, ERR_BAD_FORMAT, "the number of slots is not between 1 and %d", SLOTS_MAX);
+    return OK;
+}
+
+/* ---- what one node signs ------------------------------------------------------------------------ */
+
+/* Reads the fields "public_key" and "signature" of the document, or of an item of its members. */
+static bool read_signed(const struct jvalue *object, struct arena *arena, uint8_t ret_key[CERTIFICATE_KEY_BYTES],
+                        uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
+{
+    struct bytes signature;
+    if (!base64_decode(get_text(object, "signature"), arena, &signature) ||
+        signature.len != CERTIFICATE_SIGNATURE_BYTES)
+        return false;
+    memcpy(ret_signature, signature.data, signature.len);
+    return certificate_key_parse(get_text(object, "public_key"), ret_key);
+}
+
+/* Parses one item of a member's slots. put_slots in document.c has the format. */
+static bool read_slot(struct bytes text, uint32_t slots_count, struct certificate_slot *ret)
+{
+    enum { FIELDS = 10 };
+    if (words_count(text, ':') != FIELDS)
+        return false;
+
+    uint64_t slot = 0, voters = 0;
+    bool is_valid = number_parse(words_take(&text, ':'), slots_count - 1, &slot) &&
+                    number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, &voters);
+    *ret =
+        (struct certificate_slot){.slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .facts = text};
+    ret->purged_from = read_node_set(words_take(&text, ':'));
+
+    uint64_t *numbers[] = {&ret->deletes, &ret->messages, &ret->last_index, &ret->end_index};
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
+        is_valid &= number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, numbers[i]);
+    uint64_t *times[] = {&ret->began_ms, &ret->ended_ms, &ret->purged_ms};
+    for (size_t i = 0; i < ARRAY_LEN(times); i++)
+        is_valid &= number_parse(words_take(&text, ':'), TIME_MAX_MS, times[i]);
+    return is_valid;
+}
+
+/* Reads what a member states about the slots of a job. They ascend, so none counts twice. */
+static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, struct certificate_statement *statement)
+{
+    struct bytes text = get_text(member, "slots");
+    size_t count = words_count(text, ' ');
+    if (count > statement->job->slots_count)
+        return false;
+
+    struct certificate_slot *slots = arena_alloc(arena, count * sizeof(*slots));
+    for (size_t i = 0; i < count; i++) {
+        if (!read_slot(words_take(&text, ' '), statement->job->slots_count, &slots[i]))
+            return false;
+        if (i > 0 && slots[i].slot <= slots[i - 1].slot)
+            return false;
+    }
+    statement->slots = slots;
+    statement->slots_count = (uint32_t)count;
+    return true;
+}
+
+/* A delete has one slot. A member adds only the number of its voters to the field "delete". */
+static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *subject, struct arena *arena,
+                                struct certificate_statement *statement)
+{
+    uint64_t voters;
+    if (!canonical_get_number(find(member, "voters"), &voters))
+        return false;
+
+    struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
+    *slot = (struct certificate_slot){.slot = statement->record->slot % SLOTS_MAX,
+                                      .voters = (uint32_t)MIN(voters, UINT32_MAX),
+                                      .purged_ms = get_time(subject, "purged_at"),
+                                      .purged_from = read_node_set(get_text(subject, "purged_from"))};
+    statement->slots = slot;
+    statement->slots_count = 1;
+    return true;
+}
+
+/* Reads an item of "members". The statement of the part already has what all members share. */
+static bool read_part(const struct jvalue *document, const struct jvalue *item, struct arena *arena,
+                      struct certificate_part *part)
+{
+    enum { ITEM_FIELDS = 3, MEMBER_FIELDS = 4 };
+    const struct jvalue *member = find(item, "member");
+    if (!is_object_of(item, ITEM_FIELDS) || !is_object_of(member, MEMBER_FIELDS))
+        return false;
+    if (!read_signed(item, arena, part->public_key, part->signature))
+        return false;
+
+    struct certificate_statement *statement = &part->statement;
+    if (!canonical_get_number(find(member, "node"), &statement->node))
+        return false;
+    if (!has_kind(find(member, "incarnation"), JVALUE_STRING) || !has_kind(find(member, "build"), JVALUE_STRING))
+        return false;
+    statement->incarnation = get_hex(member, "incarnation");
+    statement->build = arena_string(arena, get_text(member, "build"));
+
+    if (statement->job != NULL)
+        return read_slots_of_job(member, arena, statement);
+    return read_slot_of_delete(member, find(document, "delete"), arena, statement);
+}
+
+static enum err read_parts(const struct jvalue *document, const struct certificate_statement *shared,
+                           struct arena *arena, struct certificate *certificate, struct why *why)
+{
+    const struct jvalue *list = find(document, "members");
+    if (!has_kind(list, JVALUE_ARRAY) || list->count == 0 || list->count > CERTIFICATE_MEMBERS_MAX)
+        return why_set(why, ERR_BAD_FORMAT, "'members' is not a list of 1 to %d items", CERTIFICATE_MEMBERS_MAX);
+
+    struct certificate_part *parts = arena_zero(arena, list->count * sizeof(*parts));
+    uint32_t count = 0;
+    for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
+        parts[count].statement = *shared;
+        if (!read_part(document, item, arena, &parts[count++]))
+            return why_set(why, ERR_BAD_FORMAT, "item %u of 'members' has the wrong form", count);
+    }
+    certificate->parts = parts;
+    certificate->parts_count = count;
+    return OK;
+}
+
+static bool read_consumers(const struct jvalue *counts, struct certificate *certificate)
+{
+    certificate->are_consumers_unknown = has_kind(counts, JVALUE_NULL);
+    if (counts == NULL || certificate->are_consumers_unknown)
+        return true;
+    return is_object_of(counts, 2) &&
+           canonical_get_number(find(counts, "confirmed"), &certificate->consumers_confirmed) &&
+           canonical_get_number(find(counts, "pending"), &certificate->consumers_pending);
+}
+
+enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)
+{
+    struct certificate_statement shared = {0};
+    *ret = (struct certificate){0};
+    enum err err = read_shared(document, arena, &shared, why);
+    if (err == OK)
+        err = read_parts(document, &shared, arena, ret, why);
+    if (err != OK)
+        return err;
+    read_sentences(find(find(document, "remains"), "in_words"), arena, ret);
+
+    if (!read_consumers(find(document, "consumers"), ret))
+        return why_set(why, ERR_BAD_FORMAT, "'consumers' has the wrong form");
+    if (!canonical_get_number(find(document, "issued_by"), &ret->issuer) ||
+        !read_signed(document, arena, ret->issuer_key, ret->issuer_signature))
+        return why_set(why, ERR_BAD_FORMAT, "'issued_by', 'public_key' or 'signature' has the wrong form");
+    return OK;
+}

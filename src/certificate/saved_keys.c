@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
+ * saved text is: CLUSTER REPLICAS NODE KEY NAME. */
+#include "certificate/certificate.h"
+#include "certificate/words.h"
+#include "text/number.h"
+
+struct saved_key {
+    uint64_t replicas, node;
+    uint8_t key[CERTIFICATE_KEY_BYTES];
+    struct bytes name; /* borrowed from the saved text */
+};
+
+/* The saved keys of one cluster. */
+struct saved_keys {
+    struct saved_key *items; /* in an arena */
+    uint32_t count, capacity;
+    /* The number of replicas of a slot, which decides how many must sign. It is the highest number in any line. Otherwise a
+     * forger could date a certificate back to a time when the cluster was smaller. */
+    uint64_t replicas;
+};
+
+/* ---- reading ------------------------------------------------------------------------------------ */
+
+static bool is_blank(uint8_t c)
+{
+    return c == ' ' || c == '\t' || c == '\r';
+}
+
+/* Returns the next word of a line, and moves *line past it. At the end of the line, the word is empty. */
+static struct bytes take_word(struct bytes *line)
+{
+    if (line->len == 0)
+        return BYTES_NONE;
+    size_t from = 0;
+    while (from < line->len && is_blank(line->data[from]))
+        from++;
+    size_t to = from;
+    while (to < line->len && !is_blank(line->data[to]))
+        to++;
+
+    struct bytes word = bytes_of(line->data + from, to - from);
+    *line = bytes_of(line->data + to, line->len - to);
+    return word;
+}
+
+/* Parses the words after CLUSTER. */
+static bool parse_line(struct bytes line, struct saved_key *ret)
+{
+    bool is_valid = number_parse(take_word(&line), WORDS_NUMBER_MAX, &ret->replicas) &&
+                    number_parse(take_word(&line), WORDS_NUMBER_MAX, &ret->node) &&
+                    certificate_key_parse(take_word(&line), ret->key);
+    ret->name = take_word(&line);
+    return is_valid && ret->name.len > 0 && take_word(&line).len == 0;
+}
+
+static bool has_key(const struct saved_key *saved, const uint8_t key[CERTIFICATE_KEY_BYTES])
+{
+    return memcmp(saved->key, key, CERTIFICATE_KEY_BYTES) == 0;
+}
+
+/* Keeps each line once. A file to which the keys are appended every day has few different ones. */
+static void add_line(struct saved_keys *keys, const struct saved_key *line, struct arena *arena)
+{
+    for (const struct saved_key *old = keys->items; old != NULL && old < keys->items + keys->count; old++)
+        if (old->replicas == line->replicas && old->node == line->node && has_key(old, line->key) &&
+            bytes_is_equal(old->name, line->name))
+            return;
+
+    if (keys->count == keys->capacity)
+        keys->items = arena_grow(arena, keys->items, keys->count, &keys->capacity, sizeof(*line));
+    keys->items[keys->count++] = *line;
+    keys->replicas = MAX(keys->replicas, line->replicas);
+}
+
+/* A damaged line is an error, because it may be the only one that tells of a growth. */
+static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
+                          struct why *why)
+{
+    for (size_t number = 1; text.len > 0; number++) {
+        struct bytes line = words_skip_mark(words_take(&text, '\n'));
+        struct bytes first = take_word(&line);
+        if (first.len == 0 || !bytes_is_equal(first, bytes_of_string(cluster)))
+            continue;
+
+        struct saved_key saved;
+        if (!parse_line(line, &saved))
+            return why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged", number);
+        add_line(keys, &saved, arena);
+    }
+
+    if (keys->count == 0)
+        return why_set(why, ERR_NOT_FOUND,
+                       "no key is of the certificate's cluster; after a restore, a cluster has a new identity");
+    return OK;
+}
+
+/* ---- comparing ---------------------------------------------------------------------------------- */
+
+static enum err check_saved(const struct saved_keys *keys, uint64_t node, const uint8_t key[CERTIFICATE_KEY_BYTES],
+                            struct why *why)
+{
+    for (uint32_t i = 0; i < keys->count; i++)
+        if (keys->items[i].node == node && has_key(&keys->items[i], key))
+            return OK;
+    return why_set(why, ERR_NOT_FOUND,
+                   "the key that signed for node %llu is not saved; if that node is new, add the output of "
+                   "'lethectl certificate keys'",
+                   (unsigned long long)node);
+}
+
+/* Whether one person may have the keys of both parts: they were saved with the same name. A node that replaces itself keeps
+ * its name and gets a new id and key, so whoever runs it can collect keys. A key can have several names, because a single
+ * node gets its name when the cluster grows. */
+static bool is_same_signer(const struct saved_keys *keys, const struct certificate_part *a,
+                           const struct certificate_part *b)
+{
+    for (uint32_t i = 0; i < keys->count; i++) {
+        if (!has_key(&keys->items[i], a->public_key))
+            continue;
+        for (uint32_t k = 0; k < keys->count; k++)
+            if (has_key(&keys->items[k], b->public_key) && bytes_is_equal(keys->items[i].name, keys->items[k].name))
+                return true;
+    }
+    return false;
+}
+
+/* Returns the number of signers of the slot that has the fewest. */
+static uint32_t count_signers(const struct certificate *certificate, const struct saved_keys *keys)
+{
+    static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
+    uint64_t stated_by[SLOTS_MAX] = {0};
+    uint8_t counts[SLOTS_MAX] = {0};
+
+    /* A part counts for a slot unless an earlier part of that slot has the same signer. */
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
+        uint64_t same_signer = 0;
+        for (uint32_t k = 0; k < i; k++)
+            same_signer |= (uint64_t)is_same_signer(keys, &certificate->parts[i], &certificate->parts[k]) << k;
+
+        const struct certificate_statement *statement = &certificate->parts[i].statement;
+        for (uint32_t k = 0; k < statement->slots_count; k++) {
+            uint32_t slot = statement->slots[k].slot;
+            counts[slot] += (stated_by[slot] & same_signer) == 0;
+            stated_by[slot] |= 1ull << i;
+        }
+    }
+
+    uint32_t fewest = CERTIFICATE_MEMBERS_MAX;
+    for (uint32_t slot = 0; slot < SLOTS_MAX; slot++)
+        if (stated_by[slot] != 0)
+            fewest = MIN(fewest, counts[slot]);
+    return fewest;
+}
+
+static enum err check_majority(uint32_t signers, const struct saved_keys *keys, struct why *why)
+{
+    if (signers > keys->replicas / 2)
+        return OK;
+
+    unsigned long long most = keys->replicas, fewer = 0;
+    for (uint32_t i = 0; i < keys->count; i++)
+        if (signers > keys->items[i].replicas / 2)
+            fewer = MAX(fewer, keys->items[i].replicas);
+
+    if (fewer == 0)
+        return why_set(why, ERR_NOT_FOUND, "the cluster has had %llu replicas, and only %u signed", most, signers);
+    return why_set(
+        why, ERR_NOT_FOUND,
+        "the cluster has had %llu replicas, and only %u signed. That was enough while it had %llu: if you got "
+        "the certificate at that time, check it with the keys of that time",
+        most, signers, fewer);
+}
+
+enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, struct why *why)
+{
+    struct saved_keys keys = {0};
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = read_keys(saved, certificate->parts[0].statement.cluster, &arena, &keys, why);
+
+    if (err == OK)
+        err = check_saved(&keys, certificate->issuer, certificate->issuer_key, why);
+    for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++) {
+        const struct certificate_part *part = &certificate->parts[i];
+        err = check_saved(&keys, part->statement.node, part->public_key, why);
+    }
+
+    if (err == OK)
+        err = check_majority(count_signers(certificate, &keys), &keys, why);
+    arena_done(&arena);
+    return err;
+}
