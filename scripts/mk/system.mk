@@ -5,7 +5,7 @@
 api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml (T=name)
 	$(Q)$(RUN_SUITE).system.api.run $(T)
 
-generated-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
+generated-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## generate Go clients from api/openapi.yaml, and use them; skipped without Go
 	$(Q)$(RUN_SUITE).system.clients.generated
 
 clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name PLACES=fork,node FULL=1)
@@ -14,6 +14,10 @@ clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)
 .PHONY: requirements-check
 requirements-check: $(BUILD)/bin/lethed $(BUILD)/tools/preload.so ## test what docs/requirements.md requires (T=name)
 	$(Q)$(RUN_SUITE).system.requirements.run $(T)
+
+.PHONY: certificates-check
+certificates-check: all ## check true and forged certificates with lethectl and with the program for auditors (T=name)
+	$(Q)$(RUN_SUITE).system.certificates.run $(T)
 
 .PHONY: year
 year: all cluster-tools ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)

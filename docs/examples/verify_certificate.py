@@ -1,0 +1,293 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Checks a certificate of erasure that Lethe has issued. It needs Python 3.9 and OpenSSL 3, and nothing of Lethe.
+
+The steps are those of the guide "Check a certificate". Exit codes: 0 valid; 1 forged, or not for these names;
+8 cannot be checked with these keys; 2 no verdict, because of a wrong argument, a missing file or a missing openssl.
+"""
+import argparse
+import base64
+import datetime
+import hashlib
+import json
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+SUBJECTS = {"lethe-certificate-1": "delete", "lethe-job-certificate-1": "job"}
+ADDED_BY_ISSUER = ("total", "members", "consumers", "issued_by", "public_key", "signature")
+KEY = r"MCowBQYDK2VwAyEA[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]="
+SIGNATURE = r"[A-Za-z0-9+/]{85}[AQgw]=="
+NUMBER = r"(0|[1-9][0-9]{0,18})"
+
+
+class Forged(Exception):
+    heading, code = "FORGED", 1
+
+
+class OtherNames(Exception):
+    heading, code = "NOT FOR THESE NAMES", 1
+
+
+class Unchecked(Exception):
+    heading, code = "CANNOT BE CHECKED", 8
+
+
+def require(condition, reason, verdict=Forged):
+    if not condition:
+        raise verdict(reason)
+
+
+# Step 1: read the document
+
+
+def read_number(digits):
+    number = float(digits)
+    require(number.is_integer() and 0 <= number < 2**53, "a number is not a whole number from 0 to 2^53 - 1")
+    return int(number)
+
+
+def read_object(pairs):
+    require(len(dict(pairs)) == len(pairs), "an object has a name twice")
+    require(all(name.isascii() for name, _ in pairs), "a name is not in ASCII")
+    return dict(pairs)
+
+
+def canonical(value):
+    """For the values that read_document accepts, this is RFC 8785."""
+    return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
+
+
+def read_document(data):
+    """Returns the document, and its `job` or `delete`."""
+    numbers = {"parse_int": read_number, "parse_float": read_number, "parse_constant": read_number}
+    try:
+        document = json.loads(data.decode("utf-8-sig"), object_pairs_hook=read_object, **numbers)
+        canonical(document)  # refuses half of a surrogate pair
+    except (ValueError, RecursionError) as error:
+        raise Forged(f"it is no certificate: {error}") from None
+
+    require(type(document) is dict and type(document.get("format")) is str, "it is no certificate")
+    require(document["format"] in SUBJECTS, "this program does not know its 'format': try a newer one", Unchecked)
+    return document, document.get(SUBJECTS[document["format"]])
+
+
+# Step 2: check its form
+
+
+def has_form(value, **types):
+    return type(value) is dict and {name: type(field) for name, field in value.items()} == types
+
+
+def is_signed(part):
+    texts = [part.get("public_key"), part.get("signature")]
+    return all(type(text) is str and re.fullmatch(form, text) for text, form in zip(texts, [KEY, SIGNATURE]))
+
+
+def check_form(document, subject, is_job):
+    require(type(subject) is dict and type(subject.get("cluster")) is str, "it names no cluster")
+    if is_job:
+        require(type(subject.get("slots")) is int and 1 <= subject["slots"] <= 4096, "the number of slots is wrong")
+    require(type(document.get("issued_by")) is int and is_signed(document), "the issuer has the wrong form")
+    consumers = document.get("consumers")
+    require(consumers is None or has_form(consumers, confirmed=int, pending=int), "'consumers' has the wrong form")
+
+    items = document.get("members")
+    require(type(items) is list and 1 <= len(items) <= 64, "'members' is not a list of 1 to 64 items")
+    last_field = {"slots": str} if is_job else {"voters": int}
+    for item in items:
+        require(has_form(item, member=dict, public_key=str, signature=str), "a member has the wrong form")
+        require(
+            has_form(item["member"], node=int, incarnation=str, build=str, **last_field), "a member has the wrong form"
+        )
+        require(is_signed(item), "a key or a signature has the wrong form")
+    require(len({item["member"]["node"] for item in items}) == len(items), "a node is listed twice")
+
+
+# Step 3: check the signatures
+
+
+def is_valid_signature(part, value):
+    files = {"key": base64.b64decode(part["public_key"]), "signature": base64.b64decode(part["signature"])}
+    command = "openssl pkeyutl -verify -pubin -keyform DER -inkey key -rawin -in text -sigfile signature"
+    with tempfile.TemporaryDirectory() as folder:
+        for name, data in (files | {"text": canonical(value)}).items():
+            pathlib.Path(folder, name).write_bytes(data)
+        done = subprocess.run(command.split(), cwd=folder, capture_output=True, text=True)
+
+    # An openssl without Ed25519 fails too, and must not make a true certificate look forged.
+    if done.returncode != 0 and "Signature Verification Failure" not in done.stdout:
+        raise OSError(f"openssl cannot check Ed25519; version 3 can: {done.stderr.strip()}")
+    return done.returncode == 0
+
+
+def without(names, value):
+    return {name: field for name, field in value.items() if name not in names}
+
+
+def check_signatures(document):
+    whole = without(["signature"], document)
+    require(is_valid_signature(document, whole), "the signature of the whole document is not valid")
+    for item in document["members"]:
+        statement = {"member": item["member"], "shared": without(ADDED_BY_ISSUER, document)}
+        require(is_valid_signature(item, statement), f"the signature of node {item['member']['node']} is not valid")
+
+
+# Step 4: check that a majority agrees about each slot
+
+
+def statements_of(member):
+    """Returns (slot, voters, facts) for each slot of a member. A delete has one slot, and its facts are shared."""
+    if "voters" in member:
+        return [(0, member["voters"], "")]
+    statements = []
+    for text in member["slots"].split(" "):
+        require(re.fullmatch(rf"{NUMBER}:{NUMBER}:[^:]*(:{NUMBER}){{7}}", text), "'slots' has the wrong form")
+        slot, voters, facts = text.split(":", 2)
+        require(not statements or int(slot) > statements[-1][0], "the slots of a member do not ascend")
+        statements.append((int(slot), int(voters), facts))
+    return statements
+
+
+def check_slots(document, count):
+    """Returns, for each slot, the facts and the items of `members` that state them."""
+    stated = [[] for _ in range(count)]
+    for item in document["members"]:
+        for slot, voters, facts in statements_of(item["member"]):
+            require(slot < count, f"the cluster has no slot {slot}")
+            stated[slot].append((voters, facts, item))
+
+    slots = []
+    for slot, statements in enumerate(stated):
+        require(statements, f"no member states anything about slot {slot}")
+        voters, facts, items = zip(*statements)
+        require(len(set(facts)) == 1, f"the members state different things about slot {slot}")
+        require(len(items) > max(voters) // 2, "less than a majority of a slot's voters has signed")
+        slots.append((facts[0], items))
+    return slots
+
+
+# Step 5: check the total
+
+
+def time_text(milliseconds):
+    time = datetime.datetime(1970, 1, 1) + datetime.timedelta(milliseconds=milliseconds)
+    return time.isoformat(timespec="milliseconds") + "Z"
+
+
+def check_total(document, slots):
+    rows = [[int(digits) for digits in facts.split(":")[1:]] for facts, _ in slots]
+    deletes, messages, _, _, began, ended, purged = zip(*rows)
+    require(max(began + ended + purged) < 253_402_300_800_000, "a time is after the year 9999")
+
+    total = {"deletes": sum(deletes), "messages": sum(messages), "began_at": time_text(min(began))}
+    total |= {"ended_at": time_text(max(ended)), "purged_at": time_text(max(purged))}
+    require(
+        canonical(document.get("total")) == canonical(total),
+        "'total' does not follow from what the members have signed",
+    )
+
+
+# Step 6: check the names
+
+
+def check_names(job, arguments):
+    require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
+    salt = pathlib.Path(arguments.certificate + ".salt").read_text(encoding="utf-8-sig").strip()
+    prefix = arguments.channel_prefix or job.get("channel_prefix")
+
+    lines = [salt, *(f"from_uid={user}" for user in sorted(set(arguments.from_uid)))]
+    lines += [f"channel_id={arguments.channel_id}"] if arguments.channel_id else []
+    lines += [f"channel_prefix={prefix}"] if prefix else []
+    digest = hashlib.sha256("".join(line + "\n" for line in lines).encode()).hexdigest()
+    require(
+        digest == job.get("names_hash"), "the job was for other names, or the salt is that of another job", OtherNames
+    )
+
+
+# Step 7: check the keys
+
+
+def read_keys(text, cluster):
+    """Returns (replicas, node, key, name) for each line of the cluster."""
+    rows = set()
+    for number, line in enumerate(text.split("\n"), 1):
+        words = re.findall(r"[^ \t\r]+", line.removeprefix("\ufeff"))
+        if words[:1] == [cluster]:
+            is_whole = re.fullmatch(rf"{NUMBER} {NUMBER} {KEY} [^ ]+", " ".join(words[1:]))
+            require(is_whole, f"line {number} of the keys is damaged", Unchecked)
+            rows.add((int(words[1]), int(words[2]), words[3], words[4]))
+    require(rows, "no key is of the certificate's cluster; after a restore, a cluster has a new identity", Unchecked)
+    return rows
+
+
+def check_keys(document, slots, rows):
+    saved = {(node, key) for _, node, key, _ in rows}
+    signers = [(item["member"]["node"], item["public_key"]) for item in document["members"]]
+    for node, key in [(document["issued_by"], document["public_key"]), *signers]:
+        require((node, key) in saved, f"the key that signed for node {node} is not saved", Unchecked)
+
+    replicas = max(row[0] for row in rows)
+    for _, items in slots:
+        count, seen = 0, set()
+        for item in items:
+            names = {name for _, _, key, name in rows if key == item["public_key"]}
+            count += names.isdisjoint(seen)
+            seen |= names
+        reason = f"the cluster has had {replicas} replicas, and only {count} signed"
+        advice = "If you got the certificate while it had fewer, check it with the keys of that time"
+        require(count > replicas // 2, f"{reason}. {advice}", Unchecked)
+
+
+def check(arguments):
+    """Returns the document if it is valid."""
+    data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
+    document, subject = read_document(data)
+    is_job = SUBJECTS[document["format"]] == "job"
+    check_form(document, subject, is_job)
+    check_signatures(document)
+
+    slots = check_slots(document, subject["slots"] if is_job else 1)
+    if is_job:
+        check_total(document, slots)
+    else:
+        require("total" not in document, "the certificate of a delete has no 'total'")
+
+    if arguments.from_uid or arguments.channel_id or arguments.channel_prefix:
+        check_names(subject if is_job else None, arguments)
+    check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
+    return document
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("certificate", help="to check names, its salt must be in CERTIFICATE.salt")
+    parser.add_argument("keys", help="the keys of the cluster, as 'lethectl certificate keys' prints them")
+    parser.add_argument(
+        "--from-uid", action="append", default=[], help="a user that the job has erased; repeat it for each"
+    )
+    parser.add_argument("--channel-id", help="the channel that the job has erased")
+    parser.add_argument("--channel-prefix", help="the prefix of the channels that the job has erased")
+    arguments = parser.parse_args()
+    try:
+        document = check(arguments)
+    except (Forged, OtherNames, Unchecked) as verdict:
+        print(f"{verdict.heading}: {verdict}.")
+        return verdict.code
+    except (OSError, UnicodeError) as error:
+        parser.error(str(error))
+
+    if document.get("total", {}).get("messages") == 0:
+        print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
+    print("VALID: a majority of the cluster's replicas has signed this:")
+    signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
+    print(json.dumps(signed, indent=2))
+    if "consumers" in document:
+        print(f"Only node {document['issued_by']} states this about consumers:", json.dumps(document["consumers"]))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,278 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Makes the test vectors for programs that check certificates: true ones from life.py, the same in other spellings, and
+forgeries with stolen keys. docs/guides/check-a-certificate.md describes the folder. To store new ones:
+
+    python3 -m tests.system.certificates.vectors tests/system/certificates/stored
+"""
+import base64
+import copy
+import json
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+from .life import Life
+
+ADDED_BY_ISSUER = ("total", "members", "consumers", "issued_by", "public_key", "signature")
+EARLY = "2020-01-01T00:00:00.000Z"
+FIELDS = ("slot", "voters", "purged_from", "deletes", "messages", "last_index", "end_index", "began", "ended", "purged")
+
+
+def openssl(*words):
+    return base64.b64encode(subprocess.run(["openssl", *words], capture_output=True, check=True).stdout).decode()
+
+
+def without(names, value):
+    return {name: field for name, field in value.items() if name not in names}
+
+
+class Forgery:
+    """A copy of a true certificate, which someone changes and signs again. Each method returns the forgery."""
+
+    def __init__(self, document, keys):
+        self.document, self.keys = copy.deepcopy(document), keys
+
+    def member(self, node):
+        return next(item["member"] for item in self.document["members"] if item["member"]["node"] == node)
+
+    def set(self, path, value):
+        """path: names with dots between them. A number first means the `member` of that node."""
+        *outer, last = path.split(".")
+        target = self.member(int(outer.pop(0))) if outer and outer[0].isdigit() else self.document
+        for name in outer:
+            target = target[int(name) if name.isdigit() else name]
+        target[last] = value
+        return self
+
+    def remove(self, name):
+        del self.document[name]
+        return self
+
+    def keep(self, *nodes):
+        """Leaves one member for each of the nodes, all with the statement of node 1."""
+        self.document["members"] = [{"member": self.member(1) | {"node": node}} for node in nodes]
+        return self
+
+    def change_slots(self, node, change):
+        """change: gets and returns the list of the member's slots, each a dict of FIELDS."""
+        slots = [dict(zip(FIELDS, text.split(":"))) for text in self.member(node)["slots"].split()]
+        self.member(node)["slots"] = " ".join(":".join(map(str, slot.values())) for slot in change(slots))
+        return self
+
+    def set_slots(self, node, **fields):
+        return self.change_slots(node, lambda slots: [slot | fields for slot in slots])
+
+    def sign(self, part, value, key):
+        """Sets the signature of a part, for the canonical form of the value."""
+        with tempfile.NamedTemporaryFile() as file:
+            file.write(json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode())
+            file.flush()
+            part["signature"] = openssl("pkeyutl", "-sign", "-rawin", "-inkey", self.keys[key], "-in", file.name)
+
+    def public_key(self, key):
+        return openssl("pkey", "-pubout", "-outform", "DER", "-in", self.keys[key])
+
+    def signed_by(self, *nodes, key=None):
+        """Signs the statements of these members again, and the document as the first. key: not the node's own."""
+        for item in self.document["members"]:
+            node = item["member"]["node"]
+            if node in nodes:
+                item["public_key"] = self.public_key(key or node)
+                self.sign(
+                    item, {"member": item["member"], "shared": without(ADDED_BY_ISSUER, self.document)}, key or node
+                )
+        self.document |= {"issued_by": nodes[0], "public_key": self.public_key(key or nodes[0])}
+        self.sign(self.document, without(["signature"], self.document), key or nodes[0])
+        return self
+
+    def text(self):
+        return json.dumps(self.document, indent=1) + "\n"
+
+
+class Vectors:
+    def __init__(self, folder, keys):
+        self.folder, self.keys, self.lines = pathlib.Path(folder), keys, []
+
+    def read(self, name):
+        return (self.folder / name).read_text(encoding="utf-8")
+
+    def write(self, name, content):
+        content = content.text() if isinstance(content, Forgery) else content
+        (self.folder / name).write_bytes(content.encode() if isinstance(content, str) else content)
+        return name
+
+    def section(self, comment):
+        self.lines += ["", f"# {comment}"]
+
+    def expect(self, verdict, certificate, keys="keys.txt", names=""):
+        self.lines.append(f"{verdict:18}{certificate} {keys} {names}".rstrip())
+
+    def add(self, verdict, name, content):
+        self.expect(verdict, self.write(f"{name}.json", content))
+
+    def copy_of(self, name):
+        """A true certificate lacks a member that was slow to answer. The owners of the keys add it."""
+        forgery = Forgery(json.loads(self.read(f"{name}.json")), self.keys)
+        model = forgery.document["members"][0]["member"]
+        forgery.document["members"] = [{"member": model | {"node": node}} for node in (1, 2, 3)]
+        return forgery.signed_by(1, 2, 3)
+
+
+def add_true_ones(vectors):
+    vectors.section("True certificates")
+    for name in ("job", "two-users", "channel", "prefix", "delete", "edit"):
+        vectors.expect("valid", f"{name}.json")
+    vectors.expect("nothing-matched", "nothing.json", names="--from-uid Carl")
+    vectors.add("valid", "two-of-three", vectors.copy_of("job").keep(1, 2).signed_by(1, 2))
+    vectors.add("valid", "unknown-consumers", vectors.copy_of("job").set("consumers", None).signed_by(1))
+    odd = vectors.copy_of("delete").set("delete.reason", "\x01\b\t\n\f\r\x1f\x7f\x80")
+    vectors.add("valid", "control-characters", odd.set("delete.already_deleted", str(2**62)).signed_by(1, 2, 3))
+
+    vectors.section("Names")
+    for verdict, name, names in (
+        ("valid", "job", "--from-uid ann"),
+        ("valid", "two-users", "--from-uid \u00c9mile --from-uid bob"),
+        ("valid", "channel", "--channel-id private-dora"),
+        ("valid", "prefix", "--from-uid eve --channel-prefix team-"),
+        ("other-names", "job", "--from-uid Ann"),
+        ("other-names", "job", "--from-uid ann --channel-prefix room-"),
+        ("other-names", "two-users", "--from-uid bob"),
+        ("other-names", "delete", "--from-uid carl"),
+    ):
+        vectors.expect(verdict, f"{name}.json", names=names)
+
+
+def add_spellings(vectors):
+    vectors.section("The same value, written in another way")
+    text = vectors.read("job.json")
+    vectors.add("valid", "sorted-and-escaped", json.dumps(json.loads(text), sort_keys=True).replace("/", "\\/"))
+    vectors.add("valid", "from-windows", "\ufeff" + text.replace("\n", "\r\n"))
+    vectors.add("valid", "numbers-as-doubles", re.sub(r'(": \d+)(,?\n)', r"\1.0e0\2", text))
+
+
+def add_changes_of_the_cluster(vectors):
+    vectors.section("Growth, a replacement and a restore never make a true certificate read as forged")
+    for verdict, name, keys in (
+        ("valid", "before-growth", "keys-before-growth"),
+        ("cannot-be-checked", "before-growth", "keys"),
+        ("valid", "job", "keys-after-growth"),
+        ("valid", "after-replacement", "keys"),
+        ("cannot-be-checked", "after-replacement", "keys-after-growth"),
+        ("valid", "after-restore", "keys"),
+        ("cannot-be-checked", "after-restore", "keys-after-replacement"),
+        ("cannot-be-checked", "job", "keys-after-restore"),
+    ):
+        vectors.expect(verdict, f"{name}.json", f"{keys}.txt")
+
+    vectors.section("Files of keys")
+    keys = vectors.read("keys-after-growth.txt")
+    cluster, _, *words = keys.splitlines()[1].split()
+    pasted = "\ufeff" + re.sub(" +", "\t", keys.split("\n", 1)[1]).replace("\n", "\r\n")
+    for verdict, name, content in (
+        ("valid", "from-windows", pasted),
+        ("valid", "five-replicas", keys + f"{cluster} 5 {' '.join(words)}\n"),
+        ("cannot-be-checked", "six-replicas", keys + f"{cluster} 6 {' '.join(words)}\n"),
+        ("cannot-be-checked", "damaged", keys + f"{cluster} 7 {words[0]}\n"),
+        ("cannot-be-checked", "empty", ""),
+    ):
+        vectors.expect(verdict, "three-of-three.json", vectors.write(f"keys-{name}.txt", content))
+    vectors.write("three-of-three.json", vectors.copy_of("job"))
+
+
+def add_changes_without_a_key(vectors):
+    vectors.section("Changed by someone without a key")
+    text = vectors.read("job.json")
+    for name, content in (
+        ("changed-reason", text.replace("schung", "schunk")),
+        ("changed-consumers", text.replace('"pending": 1', '"pending": 0')),
+        ("name-twice", text.replace("{", '{"total": {"messages": 5000},', 1)),
+        ("fraction", text.replace('"messages": 12', '"messages": 12.5')),
+        ("half-a-character", text.replace("schung", "\\ud83d")),
+        ("cut-off", text[: len(text) // 2]),
+        ("error-reply", '{"code": "conflict", "status": 409}'),
+        ("no-signature", vectors.copy_of("job").remove("signature")),
+    ):
+        vectors.add("forged", name, content)
+
+    vectors.add("cannot-be-checked", "later-format", vectors.copy_of("job").set("format", "lethe-job-certificate-99"))
+    vectors.add(
+        "cannot-be-checked", "own-keys", vectors.copy_of("job").set("job.reason", "").signed_by(1, 2, 3, key="own")
+    )
+
+
+def add_forgeries_with_one_key(vectors):
+    def job():
+        return vectors.copy_of("job")
+
+    def delete():
+        return vectors.copy_of("delete")
+
+    vectors.section("Changed and signed again with the key of node 1")
+    for name, forgery in (
+        ("total-count", job().set("total.messages", 5000)),
+        ("total-date", job().set("total.purged_at", EARLY)),
+        ("total-with-more", job().set("total.note", "and all backups")),
+        ("total-missing", job().remove("total")),
+        ("total-of-a-delete", delete().set("total", {"messages": 5000})),
+        ("own-slots", job().set_slots(1, messages=100).set("total.messages", 300)),
+        ("delete-date", delete().set("delete.purged_at", EARLY)),
+        ("names-hash", job().set("job.names_hash", "0" * 64)),
+        ("claim", job().set("claim", "All backups were erased too.")),
+        ("nothing-remains", job().set("remains.in_words", [])),
+        ("new-field", job().set("note", "All backups were erased too.")),
+        ("new-field-of-an-item", job().set("members.0.note", "All backups were erased too.")),
+        ("new-field-of-a-member", job().set("1.note", "All backups were erased too.")),
+        ("new-field-of-consumers", job().set("consumers.note", "All have confirmed.")),
+        ("voters-as-text", delete().set("1.voters", "3")),
+        ("alone", job().keep(1)),
+        ("alone-for-a-delete", delete().keep(1)),
+        ("node-twice", job().keep(1, 1)),
+        ("slot-twice", job().keep(1).change_slots(1, lambda slots: [slot for slot in slots for _ in range(2)])),
+        ("slot-missing", job().keep(1).set_slots(1, voters=1).change_slots(1, lambda slots: slots[1:])),
+        ("slot-unknown", job().change_slots(1, lambda slots: [*slots, slots[0] | {"slot": 3}])),
+    ):
+        vectors.add("forged", name, forgery.signed_by(1))
+
+    replayed = job()
+    replayed.document["members"][1:] = vectors.copy_of("two-users").document["members"][1:]
+    vectors.add("forged", "members-of-another-job", replayed.signed_by(1))
+
+    vectors.section("Consistent, but fewer keys than a majority have signed")
+    for name, forgery in (
+        ("only-voter", job().keep(1).set_slots(1, voters=1).signed_by(1)),
+        ("only-voter-of-a-delete", delete().keep(1).set("1.voters", 1).signed_by(1)),
+        ("one-key-for-two-nodes", job().keep(1, 2).signed_by(1, 2, key=1)),
+        ("one-key-and-an-own", job().keep(1, 2).signed_by(2, key="own").signed_by(1)),
+        ("old-and-new-key-of-db3", job().keep(3, 4).signed_by(3, 4)),
+        ("issued-with-an-own-key", job().remove("consumers").signed_by(9, key="own")),
+        (
+            "majority-for-some-slots",
+            job().keep(1, 2).set_slots(1, voters=1).change_slots(2, lambda slots: slots[1:]).signed_by(1, 2),
+        ),
+    ):
+        vectors.add("cannot-be-checked", name, forgery)
+
+    # A single node has no name until its cluster grows.
+    keys = vectors.read("keys-after-growth.txt").replace("db3", "-") + vectors.read("keys.txt")
+    vectors.expect("cannot-be-checked", "old-and-new-key-of-db3.json", vectors.write("keys-renamed.txt", keys))
+
+
+def make(folder):
+    with tempfile.TemporaryDirectory(prefix="lethe-vectors-") as scratch:
+        keys = Life(folder, scratch).live().stolen | {"own": pathlib.Path(scratch, "own.pem")}
+        openssl("genpkey", "-algorithm", "ed25519", "-out", keys["own"])
+
+        vectors = Vectors(folder, keys)
+        add_true_ones(vectors)
+        add_spellings(vectors)
+        add_changes_of_the_cluster(vectors)
+        add_changes_without_a_key(vectors)
+        add_forgeries_with_one_key(vectors)
+    vectors.write("verdicts.txt", "\n".join(["# VERDICT CERTIFICATE KEYS [NAMES]", *vectors.lines, ""]))
+
+
+if __name__ == "__main__":
+    pathlib.Path(sys.argv[1]).mkdir()
+    make(pathlib.Path(sys.argv[1]).resolve())
