@@ -3,12 +3,27 @@
 import contextlib
 import datetime
 import hashlib
+import io
 import json
+import pathlib
+import zipfile
 from collections.abc import Iterator
 
 from conversations import Refused, lethe
 
 from lethe import Conflict
+
+CHECKER = pathlib.Path(__file__).with_name("verify_certificate.py")
+INSTRUCTIONS = """Keep these files. They prove that our servers have erased the account {user}.
+The certificate does not name the account; its salt shows that it is yours.
+
+To check it, run this with Python 3.9 and OpenSSL 3:
+
+    python3 verify_certificate.py certificate.json keys.txt --from-uid {user}
+
+keys.txt has the keys of our servers today. If you have saved them earlier, use that file, which we cannot have changed.
+The certificate says what was erased, and what can remain.
+"""
 
 
 def export(user: str) -> Iterator[str]:
@@ -39,11 +54,16 @@ def erase(user: str, key: str) -> dict:
     return {"job_id": job["id"], "salt": salt}
 
 
-def erasure(user: str, job_id: str) -> dict:
-    """Returns the progress of an erasure. Its `state` is running, erased, held or failed."""
+def job_of(user: str, job_id: str) -> dict:
     job = lethe.job(job_id)
     if job.get("from_uid") != user:  # a job keeps the name of a blocked user
         raise Refused(404, "This account has no such erasure.")
+    return job
+
+
+def erasure(user: str, job_id: str) -> dict:
+    """Returns the progress of an erasure. Its `state` is running, erased, held or failed."""
+    job = job_of(user, job_id)
     report = {"progress": job["progress"], "deleted": job["messages"], "held": job.get("held_messages", 0)}
     if job["state"] in ("failed", "cancelled"):
         return report | {"state": "failed"}
@@ -51,5 +71,34 @@ def erasure(user: str, job_id: str) -> dict:
         return report | {"state": "held"}
     if job["state"] == "done":
         with contextlib.suppress(Conflict):  # a node still has the texts in its files
-            return report | {"state": "erased", "certificate": lethe.job_certificate(job_id)}
+            lethe.job_certificate(job_id)
+            return report | {"state": "erased"}
     return report | {"state": "running"}
+
+
+def keys() -> str:
+    """Returns the keys of the nodes that are up, in the form of `lethectl certificate keys`."""
+    cluster = lethe.request("GET", "/v1/cluster", query={"reports": True})
+    replicas = min(cluster["replica_count"], sum(not node["learner"] for node in cluster["nodes"]))
+    return "".join(
+        f"{cluster['identity']} {replicas} {node['id']} {node['report']['certificate_key']} {node['name'] or '-'}\n"
+        for node in cluster["nodes"]
+        if node.get("report")
+    )
+
+
+def proof(user: str, job_id: str, salt: str) -> bytes:
+    """Returns a ZIP archive with all that the user needs to check an erasure, also after this service has closed."""
+    job_of(user, job_id)
+    certificate, saved_keys = lethe.job_certificate(job_id), keys()
+    if any(item["public_key"] not in saved_keys for item in json.loads(certificate)["members"]):
+        raise Refused(502, "A server has stopped meanwhile. Try again in a moment.")
+
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("README.txt", INSTRUCTIONS.format(user=user))
+        archive.writestr("certificate.json", certificate)
+        archive.writestr("certificate.json.salt", salt + "\n")
+        archive.writestr("keys.txt", saved_keys)
+        archive.writestr(CHECKER.name, CHECKER.read_bytes())
+    return data.getvalue()

@@ -112,6 +112,17 @@ def get_erasure(request: Request, user: str) -> Reply:
     return json_reply(accounts.erasure(user, request.name))
 
 
+def get_keys(request: Request, user: str) -> Reply:
+    return Reply([accounts.keys().encode()], "text/plain")
+
+
+def get_proof(request: Request, user: str) -> Reply:
+    salt = request.query.get("salt", "")
+    if not re.fullmatch(r"[0-9a-f]{32}", salt):
+        raise Refused(400, "'salt' must be that of the erasure.")
+    return Reply([accounts.proof(user, request.name, salt)], "application/zip")
+
+
 def post_logout(request: Request, user: str) -> Reply:
     return json_reply({}, headers=login_headers(request, None))
 
@@ -129,6 +140,8 @@ ROUTES: dict[str, Callable[[Request, str], Reply]] = {
     "GET export": get_export,
     "DELETE account": delete_account,  # ?key=
     "GET erasure": get_erasure,  # /JOB
+    "GET keys": get_keys,
+    "GET proof": get_proof,  # /JOB?salt=
     "POST logout": post_logout,
 }
 

@@ -6,9 +6,12 @@ import concurrent.futures
 import contextlib
 import http.client
 import http.server
+import io
 import json
 import os
+import pathlib
 import queue
+import re
 import secrets
 import shutil
 import signal
@@ -17,6 +20,7 @@ import tempfile
 import threading
 import time
 import types
+import zipfile
 
 from tests.lib import (
     LETHECTL,
@@ -350,7 +354,7 @@ def test_a_legal_hold(site):
     user.ask("DELETE", "/conversation/held", expect=423)
     report = user.erase()
     check(
-        report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5 and "certificate" not in report,
+        report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5,
         report,
     )
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
@@ -370,6 +374,34 @@ def test_a_conversation_that_is_empty_already_is_deleted_too(site):
     user.ask("DELETE", "/conversation/talk")
     records = site.node.ask("GET", f"{deletes}?all=true", expect=200).json["deletes"]
     equal([record["deleted_count"] > 0 for record in records], [True, False])
+
+
+def check_proof(archive, earlier_keys=None):
+    """Does what the README in the archive says. Returns the output."""
+    with tempfile.TemporaryDirectory() as folder:
+        zipfile.ZipFile(io.BytesIO(archive)).extractall(folder)
+        if earlier_keys:
+            pathlib.Path(folder, "keys.txt").write_bytes(earlier_keys)
+        command = re.search(r"^    (python3 .*)", pathlib.Path(folder, "README.txt").read_text(), re.M)[1]
+        return run(command.split(), cwd=folder)[1]
+
+
+def test_the_proof_has_all_that_its_check_needs(site):
+    user = User(site)
+    user.ask("POST", "/ask/talk", "one")
+    site.say("1", END)
+    Page(user).shows("one", "1")
+    keys = user.ask("GET", "/keys").body
+    printed = run([LETHECTL, "certificate", "keys", "-s", site.node.address])[1]
+    equal(keys.decode().split(), printed.split("\n", 1)[1].split())
+
+    job = user.ask("DELETE", "/account").json
+    wait_until(lambda: user.ask("GET", f"/erasure/{job['job_id']}").json["state"] == "erased", PATIENCE, "the erasure")
+    path = f"/proof/{job['job_id']}?salt={job['salt']}"
+    User(site).ask("GET", path, expect=404)
+    for earlier_keys in (None, keys):
+        output = check_proof(user.ask("GET", path).body, earlier_keys)
+        check(output.startswith("VALID"), output)
 
 
 def test_answers_that_outlast_the_erasure(site):
@@ -469,6 +501,7 @@ def test_a_cluster_with_tokens_and_its_own_authority(_site):
             user.ask("POST", "/ask/talk", "hello")
             equal(len(user.ask("GET", "/titles").json), 1)
             equal(user.erase()["state"], "erased")
+            equal(len(user.ask("GET", "/keys").body.splitlines()), 1)
 
 
 def test_requests_that_are_refused(site):
@@ -629,7 +662,9 @@ def test_in_a_browser(site):
         shows(browser, "#result", owner)
         browser.shot("assistant-erasing")
         browser.call("POST", "/refresh", {})
-        shows(browser, "#result", "is erased", "Certificate")
+        shows(browser, "#result", "is erased", "Proof")
+        download = "return fetch(document.querySelector('#proof-file').href).then((reply) => reply.arrayBuffer())"
+        check_proof(bytes(browser.run(download + ".then((data) => [...new Uint8Array(data)])")))
         browser.shot("assistant-erased")
         equal(site.found(secret), {}, "texts in the files")
         click("#done")

@@ -15,6 +15,7 @@ import time
 import types
 
 from tests.lib import (
+    BIN,
     BUILD,
     LETHED,
     ROOT,
@@ -30,6 +31,7 @@ from tests.lib import (
     run,
     tests_in,
 )
+from tests.lib.guides import blocks_of
 from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
 from tests.system.ui.run import SHOTS, Browser, shows, soon
@@ -367,7 +369,7 @@ def test_the_page():
         browser.type("#text", ENTER)
         shows(browser, "#messages", "written offline")
         lacks(browser, doomed)
-        ask(port + 1, "POST", "/v1/messages:delete", {"from_uid": bob.id, "erase": True}, expect=202)
+        erase_by_the_guide(bob, port + 1, folder)
         lacks(browser, "The migration ran")
         soon(
             browser,
@@ -391,9 +393,21 @@ def test_the_page():
         ask(port, "GET", "/api/team", headers=cookie, expect=401)
         sign_in(browser)
         shows(browser, "#inbox", "Launch")
+        shows(browser, "#me", User(port, "Ann").id)
         equal(
             [text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page"
         )
+
+
+def erase_by_the_guide(user, node_port, folder):
+    """The user can check the proof with nothing but its folder."""
+    environment = {"PATH": f"{BIN}:{os.environ['PATH']}", "LETHE_SERVER": f"127.0.0.1:{node_port}", "USER_ID": user.id}
+    os.symlink(os.path.join(ROOT, "docs"), os.path.join(folder, "docs"))
+    commands = "lethectl certificate keys >keys.txt\n" + blocks_of("team-chat.md", "sh")[0]
+    run(["sh", "-ec", commands], 300, cwd=folder, **environment)
+
+    output = run(["sh", "how-to-check.txt"], cwd=os.path.join(folder, "proof"))[1]
+    check(output.startswith("VALID"), output)
 
 
 def look(browser, name):

@@ -6,10 +6,12 @@ import * as sidebar from "./sidebar.js";
 
 const json = async (method, path, query) => (await call(method, path, query)).json();
 const items = (count) => `${count.toLocaleString("en")} ${count === 1 ? "item" : "items"}`;
-const download = (text) => URL.createObjectURL(new Blob([text]));
 
 /** Returns the heading and the text for a report of accounts.erasure. */
 function describe({ state, deleted, held }) {
+  if (state === "erased" && deleted === 0) {
+    return ["We found nothing to erase", "Your account had no questions, answers or titles. It is now closed."];
+  }
   switch (state) {
     case "running":
       return [
@@ -34,17 +36,13 @@ function describe({ state, deleted, held }) {
   }
 }
 
-function show(report, salt) {
+function show(report) {
   const isRunning = report.state === "running";
   [$("result-title").textContent, $("result-text").textContent] = describe(report);
   $("progress").hidden = !isRunning;
   if (report.progress > 0) $("progress").value = report.progress;
   else $("progress").removeAttribute("value");
-  $("proof").hidden = !report.certificate;
-  if (report.certificate) {
-    $("certificate").href = download(report.certificate);
-    $("salt").href = download(`${salt}\n`);
-  }
+  $("proof").hidden = report.state !== "erased";
   $("erase-again").hidden = report.state !== "failed";
   $("done").hidden = isRunning || report.state === "failed";
   if (!$("result").open) $("result").showModal();
@@ -56,10 +54,11 @@ export async function followErasure() {
   if (!localStorage.erasure) return;
   const { account, job_id, salt } = JSON.parse(localStorage.erasure);
   $("result-account").textContent = account;
-  let isRunning = show({ state: "running", progress: 0, deleted: 0 }, salt);
+  $("proof-file").href = `proof/${job_id}?salt=${salt}`;
+  let isRunning = show({ state: "running", progress: 0, deleted: 0 });
   while (isRunning) {
     try {
-      isRunning = show(await json("GET", `erasure/${job_id}`), salt);
+      isRunning = show(await json("GET", `erasure/${job_id}`));
     } catch (error) {
       if (error.status === 404) return forgetErasure(error);
       $("result-text").textContent = "The server cannot be reached. The erasure continues.";

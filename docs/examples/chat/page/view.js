@@ -39,7 +39,8 @@ function avatar(name, tag = "span.avatar") {
 
 export function profile(chat) {
   const name = chat.nameOf(chat.team.me);
-  return [avatar(name), element("strong", {}, name)];
+  const id = element("small", { title: "Your id. You need it to check a certificate of erasure." }, chat.team.me);
+  return [avatar(name), element("div", {}, element("strong", {}, name), id)];
 }
 
 export function memberChoices(chat, room) {
