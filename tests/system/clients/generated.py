@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Generates Go clients from api/openapi.yaml with oapi-codegen and with ogen, and uses the first with a running node
-(round_trip.go). Skipped if Go or the modules of the generators are not available."""
+"""Generates Go clients from api/openapi.yaml with oapi-codegen and with ogen, and uses them with a running node.
+Skipped if Go or the modules of the generators are not available."""
 import contextlib
 import os
 import pathlib
@@ -8,14 +8,15 @@ import re
 import shutil
 import sys
 
-from tests.lib import BUILD, ROOT, Daemon, Runner, Skip, equal, run, tests_in
+from tests.lib import BUILD, LETHECTL, ROOT, Daemon, Runner, Skip, equal, retry, run, tests_in
+from tests.lib.certificates import verdict
 
 GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
 GENERATORS = [
     "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0",
     "github.com/ogen-go/ogen/cmd/ogen@v1.25.0",
 ]
-RUNTIME = "github.com/oapi-codegen/runtime@v1.9.1"  # used by the generated code
+RUNTIMES = ["github.com/oapi-codegen/runtime@v1.9.1", "go.opentelemetry.io/otel@v1.47.0"]  # used by the generated code
 CONTRACT = os.path.join(ROOT, "api", "openapi.yaml")
 FOLDER = os.path.join(BUILD, "go-client")
 
@@ -31,11 +32,13 @@ def module_and_daemon():
     os.makedirs(os.path.join(FOLDER, "lethe"), exist_ok=True)
     with open(os.path.join(FOLDER, "go.mod"), "w", encoding="utf-8") as file:
         file.write("module client\n")
-    for command in (["get", "-tool", *GENERATORS], ["get", RUNTIME], ["mod", "download"]):
+    for command in (["get", "-tool", *GENERATORS], ["get", *RUNTIMES], ["mod", "download"]):
         code, _, err = go(*command, may_fail=True)
         if code != 0:
             raise Skip(f"the modules are not available: {err.strip()[-300:]}")
     shutil.copy(os.path.join(ROOT, "tests", "system", "clients", "round_trip.go"), FOLDER)
+    os.makedirs(os.path.join(FOLDER, "save"), exist_ok=True)
+    shutil.copy(os.path.join(ROOT, "tests", "system", "clients", "save_certificate.go"), os.path.join(FOLDER, "save"))
     with Daemon() as daemon:
         yield daemon
 
@@ -54,6 +57,26 @@ def test_ogen_generates_a_client(_daemon):
 
 def test_client_compiles(_daemon):
     go("build", "-o", "round_trip", ".")
+
+
+def test_both_clients_keep_certificates_valid(daemon):
+    """Each gets them as the types of the contract, and writes them as JSON again (save_certificate.go)."""
+    go("build", "-o", "save_certificate", "./save")
+    for _ in range(2):
+        daemon.insist("POST", "/v1/channels/2/proof/messages", {"payload": "x", "from_uid": "ann"}, expect=201)
+    origin = {"erase": True, "reason": "L\u00f6schung <&> \u2028 \U0001f600"}
+    delete_id = daemon.insist("POST", "/v1/channels/2/proof/deletes", origin | {"seqs": [1]}).json["delete_id"]
+    job_id = daemon.insist("POST", "/v1/messages:delete", origin | {"from_uid": "ann"}).json["id"]
+    for path in (f"/v1/deletes/{delete_id}", f"/v1/jobs/{job_id}"):
+        retry(lambda: daemon.ask("GET", f"{path}/certificate?wait=20s", expect=200), 180, "the certificate")
+
+    keys, saved = pathlib.Path(FOLDER, "keys.txt"), pathlib.Path(FOLDER, "certificate.json")
+    keys.write_text(run([LETHECTL, "certificate", "keys", "--server", daemon.address])[1])
+    documents = run([os.path.join(FOLDER, "save_certificate"), f"http://{daemon.address}", delete_id, job_id])[1]
+    equal(documents.count("\0"), 4)
+    for document in documents.split("\0")[:-1]:
+        saved.write_text(document, encoding="utf-8")
+        equal(verdict(saved, keys), "valid", document)
 
 
 def test_round_trip(daemon):

@@ -4,11 +4,13 @@ import concurrent.futures
 import contextlib
 import json
 import os
+import pathlib
 import time
 import urllib.parse
 import zlib
 
 from tests.lib import LETHECTL, LETHED, check, equal, retry, run
+from tests.lib.certificates import verdict
 
 from .drivers import (
     IS_FULL,
@@ -71,7 +73,7 @@ def test_errors(_nodes, call):
     equal(call("history", room), [])
 
 
-def test_copies_follow_edits_deletes_and_erasure(_nodes, call):
+def test_copies_follow_edits_deletes_and_erasure(nodes, call):
     room, user = f"3/{call.name}", f"user-{call.name}"
 
     def copies():
@@ -89,7 +91,9 @@ def test_copies_follow_edits_deletes_and_erasure(_nodes, call):
     call("delete", room, seqs[4])
     equal(copies(), ([3, 40], 3, [1, 2, 3, 40]))
     equal([one["event"] for one in call("tail", room, position=position, take=2)], ["delete", "edit"])
-    check(json.loads(call("erase", user, forget_channels=True)["certificate"])["job"]["forget_channels"])
+    erasure = call("erase", user, forget_channels=True, reason='L\u00f6schung "\U0001f600"')
+    check(json.loads(erasure["certificate"])["job"]["forget_channels"])
+    check_certificate(nodes, call, erasure["certificate"], erasure["salt"], "--from-uid", user)
     equal(copies(), ([], 0, []))
 
 
@@ -233,6 +237,17 @@ def test_a_send_that_stores_nothing_fails(nodes, call):
     equal(payloads(call("history", room)), ["c", "d", "e"])
 
 
+def check_certificate(nodes, call, text, salt=None, *names):
+    """An auditor must accept what a client returns."""
+    path = pathlib.Path(nodes.directory, f"certificate-{call.name}")
+    keys = retry(
+        lambda: run([LETHECTL, "certificate", "keys", "--server", nodes.servers()])[1], 60, "all nodes tell their keys"
+    )
+    for suffix, content in (("", text), (".salt", f"{salt}\n"), (".keys", keys)):
+        pathlib.Path(f"{path}{suffix}").write_text(content, encoding="utf-8")
+    equal(verdict(path, f"{path}.keys", *names), "valid")
+
+
 def test_deletes_and_their_proof(nodes, call):
     room = f"2/proof-{call.name}"
     time_of_first = call.fill(room, 10)[0]["timestamp"]
@@ -242,11 +257,7 @@ def test_deletes_and_their_proof(nodes, call):
     equal(call.error("clear", room, if_match=etag)[0], "Conflict")
     equal(payloads(call("history", room)), list(range(1, 9)))
     check(call("delete_status", delete_id, wait_for="purged", wait=120)["purged_everywhere"])
-    path = os.path.join(nodes.directory, f"certificate-{call.name}")
-    with open(path, "w", encoding="utf-8") as file:
-        file.write(call("certificate", delete_id, wait=120))
-    verdict = run([LETHECTL, "certificate", "verify", path], may_fail=True)[1]  # it has no keys to compare with
-    check("A majority of the replicas has signed this" in verdict, verdict)
+    check_certificate(nodes, call, call("certificate", delete_id, wait=120))
     with proxied(nodes, call) as faults:
         faults += [intact, lost, instead(507)]
         equal(call.error("clear", room, keep=6)[0], "OutcomeUnknown")

@@ -8,6 +8,7 @@ import shutil
 import types
 
 from tests.lib import PATIENCE, Failure, check, equal, wait_until
+from tests.lib.certificates import verdict
 from tests.lib.dump import dump
 from tests.lib.processes import measure, processor_seconds
 
@@ -24,6 +25,11 @@ PROBES = {  # their cost must not grow
     "send": ("POST", "/v1/channels/3/probe/messages", {"payload": "probe", "from_uid": "probe", "ttl": "1h"}),
 }
 PROBE_REQUESTS = 30
+
+
+def most_replicas(keys):
+    with open(keys, encoding="utf-8") as file:
+        return max(int(line.split()[1]) for line in file if not line.startswith("CLUSTER"))
 
 
 def shortened(found):
@@ -146,9 +152,13 @@ class Auditor:
         all_keys = os.path.join(self.life.folder, "all-keys.txt")
         with open(all_keys, "w", encoding="utf-8") as file:
             file.writelines(self.site.text_of(path) for path in self.life.key_files)
-        with self.life.known_fault("a certificate from before a growth verifies with the keys of the whole life"):
-            for certificate in self.life.certificates:
-                self.verify(certificate, all_keys)
+
+        # Too few have signed a certificate from before a growth. With these keys it cannot be checked, but it is not forged.
+        most = most_replicas(all_keys)
+        for certificate in self.life.certificates:
+            allowed = ["valid", "nothing-matched"] + ["cannot-be-checked"] * (most_replicas(certificate.keys) < most)
+            found = verdict(certificate.path, all_keys, *certificate.names)
+            check(found in allowed, f"{os.path.basename(certificate.path)} with all keys: {found}")
 
     # ---- figures ---------------------------------------------------------------------------------
     def measure(self):
