@@ -43,5 +43,5 @@ func main() {
 
 	second := must(ogen.NewClient(address, noToken{}))
 	save(must(second.GetCertificate(ctx, ogen.GetCertificateParams{DeleteID: deleteID})).(*ogen.CertificateHeaders).Response)
-	save(must(second.GetJobCertificate(ctx, ogen.GetJobCertificateParams{JobID: jobID})).(*ogen.CertificateHeaders).Response)
+	save(must(second.GetJobCertificate(ctx, ogen.GetJobCertificateParams{JobID: jobID})).(*ogen.GetJobCertificateOKHeaders).Response)
 }
