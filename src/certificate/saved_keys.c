@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
  * saved text is: CLUSTER REPLICAS NODE KEY NAME. */
+#include <string.h>
+
 #include "certificate/certificate.h"
 #include "certificate/words.h"
 #include "text/number.h"

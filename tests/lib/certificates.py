@@ -25,7 +25,9 @@ def verdict_of(words, folder):
 
 
 def verdict(certificate, keys, *names, folder=None):
-    """Returns the verdict about a file. Fails unless both programs give the same. names: such as "--from-uid", "ann"."""
+    """Returns the verdict about a file. Fails unless both programs give the same.
+
+    names: such as "--from-uid", "ann". Several users must also be in the file CERTIFICATE.users, one in each line."""
     users = [value for flag, value in zip(names, names[1:]) if flag == "--from-uid"]
     own_names = names
     if len(users) > 1:  # lethectl reads them from a file

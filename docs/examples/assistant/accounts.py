@@ -21,7 +21,8 @@ To check it, run this with Python 3.9 and OpenSSL 3:
 
     python3 verify_certificate.py certificate.json keys.txt --from-uid {user}
 
-keys.txt has the keys of our servers today. If you have saved them earlier, use that file, which we cannot have changed.
+keys.txt has the keys of our servers today. If you have saved them earlier, check with that file too, because we
+cannot have changed it. If a server is new since then, that check says CANNOT BE CHECKED.
 The certificate says what was erased, and what can remain.
 """
 

@@ -87,7 +87,7 @@ def files_with_marks(node):
 def erase_later(node, channels):
     """A delete with 'erase' also purges the earlier deletes of its channel. Returns the ids of these erasures.
 
-    Only they get a certificate now. The earlier deletes count as purged when all of their slot are, by erasure.deadline.
+    Only they get a certificate now. The earlier deletes count as purged when all of their slot are.
     """
     return [delete(node, channel, 0, True, "already_deleted") for channel in channels]
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Collects true certificates and keys from the life of a real cluster. It begins with one replica, grows to three, replaces
-a node that has lost its volume, and is restored from a backup."""
+"""Collects true certificates and keys from the life of a real cluster. It begins with one replica, grows to three,
+replaces a node that has lost its volume, and is restored from a backup."""
 import os
 import pathlib
 import shutil

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Certificates outside of the cluster: lethectl and the program for auditors give the same verdicts, and the programs that
-commonly handle JSON keep a certificate valid. tests/system/clients has the journeys through clients."""
+"""Certificates outside of the cluster: lethectl and the program for auditors give the same verdicts, and common
+programs for JSON keep a certificate valid. tests/system/clients has the journeys through clients."""
 import contextlib
 import glob
 import os

@@ -113,11 +113,18 @@ class Vectors:
         self.expect(verdict, self.write(f"{name}.json", content))
 
     def copy_of(self, name):
-        """A true certificate lacks a member that was slow to answer. The owners of the keys add it."""
+        """Returns a true certificate as it is on a good day: all three nodes state all slots, and one consumer is pending.
+
+        The original may lack what a slow node did not know yet. The owners of the keys add that."""
         forgery = Forgery(json.loads(self.read(f"{name}.json")), self.keys)
-        model = forgery.document["members"][0]["member"]
-        forgery.document["members"] = [{"member": model | {"node": node}} for node in (1, 2, 3)]
-        return forgery.signed_by(1, 2, 3)
+        members = [item["member"] for item in forgery.document["members"]]
+        model = members[0]
+        if "slots" in model:
+            slots = {text.split(":")[0]: text for member in members for text in member["slots"].split()}
+            model["slots"] = " ".join(slots[slot] for slot in sorted(slots, key=int))
+
+        forgery.set("members", [{"member": model | {"node": node}} for node in (1, 2, 3)])
+        return forgery.set("consumers", {"confirmed": 0, "pending": 1}).signed_by(1, 2, 3)
 
 
 def add_true_ones(vectors):
@@ -186,7 +193,7 @@ def add_changes_without_a_key(vectors):
     text = vectors.read("job.json")
     for name, content in (
         ("changed-reason", text.replace("schung", "schunk")),
-        ("changed-consumers", text.replace('"pending": 1', '"pending": 0')),
+        ("changed-consumers", vectors.copy_of("job").set("consumers.pending", 0)),
         ("name-twice", text.replace("{", '{"total": {"messages": 5000},', 1)),
         ("fraction", text.replace('"messages": 12', '"messages": 12.5')),
         ("half-a-character", text.replace("schung", "\\ud83d")),

@@ -13,14 +13,13 @@ import (
 
 	"client/lethe"
 	ogen "client/ogen"
-
-	"github.com/ogen-go/ogen/ogenerrors"
 )
 
-type noToken struct{}
+// The client of ogen demands a token. A node without a file of tokens ignores it.
+type anyToken struct{}
 
-func (noToken) Token(context.Context, ogen.OperationName) (ogen.Token, error) {
-	return ogen.Token{}, ogenerrors.ErrSkipClientSecurity
+func (anyToken) Token(context.Context, ogen.OperationName) (ogen.Token, error) {
+	return ogen.Token{Token: "unused"}, nil
 }
 
 func must[T any](value T, err error) T {
@@ -41,7 +40,7 @@ func main() {
 	save(must(first.GetCertificateWithResponse(ctx, deleteID, nil)).JSON200)
 	save(must(first.GetJobCertificateWithResponse(ctx, jobID, nil)).JSON200)
 
-	second := must(ogen.NewClient(address, noToken{}))
+	second := must(ogen.NewClient(address, anyToken{}))
 	save(must(second.GetCertificate(ctx, ogen.GetCertificateParams{DeleteID: deleteID})).(*ogen.CertificateHeaders).Response)
 	save(must(second.GetJobCertificate(ctx, ogen.GetJobCertificateParams{JobID: jobID})).(*ogen.GetJobCertificateOKHeaders).Response)
 }

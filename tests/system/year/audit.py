@@ -153,7 +153,7 @@ class Auditor:
         with open(all_keys, "w", encoding="utf-8") as file:
             file.writelines(self.site.text_of(path) for path in self.life.key_files)
 
-        # Too few have signed a certificate from before a growth. With these keys it cannot be checked, but it is not forged.
+        # Too few have signed a certificate from before a growth. It cannot be checked, but is not forged.
         most = most_replicas(all_keys)
         for certificate in self.life.certificates:
             allowed = ["valid", "nothing-matched"] + ["cannot-be-checked"] * (most_replicas(certificate.keys) < most)
