@@ -4100,8 +4100,9 @@ components:
     Confirmations:
       type: array
       description: >-
-        The consumers that may have the deleted messages. A token for a prefix sees those inside it. If the name of the
-        channel is no longer known, all consumers of its type count. A list of jobs does not have this member.
+        The consumers that may have the deleted messages, because their filter matches a channel that the delete or the
+        selector covers. If the name of the channel is no longer known, consumers that were created since may count too.
+        A token for a prefix sees those inside it. A list of jobs does not have this member.
       items:
         type: object
         properties:

@@ -29,6 +29,9 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
 /* Returns 52 bits of a hash of type and id, never 0. Use it only for tables in memory. */
 uint64_t channel_hash(struct channel channel);
 
+/* The size of selection.foreign_consumers with all consumers of a cluster. */
+enum { FOREIGN_CONSUMERS_MAX_BYTES = 512 };
+
 /* Identifies a forgotten channel, whose name was removed. Delete records and the change feed have this in place of
  * the name. */
 struct channel_trace {
@@ -37,6 +40,7 @@ struct channel_trace {
     /* The token_prefix (selection.h) of the job that forgot the channel. The id began with it, and was longer. May be
      * empty. Borrowed. */
     struct bytes token_prefix;
+    struct bytes foreign_consumers; /* of that job too. Borrowed */
 };
 
 /* A message id is made of the slot (12 bits), the log index of the entry (40 bits) and the number of the message

@@ -141,6 +141,7 @@ void codec_trace(struct codec *codec, struct channel_trace *value)
     CODEC_NUMBERS(codec, &value->number);
     codec_bool(codec, &value->is_last);
     codec_block(codec, &value->token_prefix, CHANNEL_ID_MAX_BYTES);
+    codec_block(codec, &value->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
 }
 
 void codec_count(struct codec *codec, uint32_t *count, uint32_t max)

@@ -2,6 +2,7 @@
 /* Validates, encodes and compares consumers, the named readers of the change feed (consumer.h). */
 #include "base/consumer.h"
 
+#include "base/hash.h"
 #include "base/utf8.h"
 
 static bool is_name_byte(uint8_t c, bool is_first)
@@ -78,16 +79,52 @@ enum consumer_outcome consumer_check_same(const struct consumer *stored, const s
     return has_same_filter ? CONSUMER_ACCEPTED : CONSUMER_OTHER_FILTER;
 }
 
-bool consumer_filter_meets(struct selection filter, const struct selection *selection)
+uint64_t consumer_id(const struct consumer_state *state)
 {
-    struct bytes prefix = filter.channel_prefix;
-    if (type_filter_is_set(filter.channel_type) &&
-        !type_filter_matches(selection->channel_type, (uint8_t)type_filter_get(filter.channel_type)))
-        return false;
+    /* One log entry of one cluster creates at most one consumer, whose filter then never changes. */
+    uint8_t cluster[sizeof(uint64_t)];
+    for (size_t i = 0; i < sizeof(cluster); i++)
+        cluster[i] = (uint8_t)(state->stated.cluster >> 8 * i);
+    return hash64_of_pair(state->since_index, bytes_of(cluster, sizeof(cluster)));
+}
+
+/* Whether a channel of the selection can have an id that begins with `prefix`. */
+static bool prefix_meets(struct bytes prefix, const struct selection *selection)
+{
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
     struct bytes known = selection->channel_prefix.len > 0 ? selection->channel_prefix : selection->token_prefix;
     return bytes_has_prefix(known, prefix) || bytes_has_prefix(prefix, known);
+}
+
+struct bytes consumers_list_foreign(const struct consumers *consumers, const struct selection *selection,
+                                    struct arena *arena)
+{
+    static_assert(CONSUMERS_MAX * sizeof(uint64_t) <= FOREIGN_CONSUMERS_MAX_BYTES, "all consumers fit");
+    struct buf ids = BUF_INIT;
+    for (uint32_t i = 0; i < consumers->count; i++)
+        if (!prefix_meets(consumers->items[i].stated.channel_prefix, selection))
+            buf_put_le64(&ids, consumer_id(&consumers->items[i]));
+
+    struct bytes ret = arena_copy(arena, buf_bytes(&ids));
+    buf_done(&ids);
+    return ret;
+}
+
+static bool is_foreign(uint64_t id, const struct selection *selection)
+{
+    for (struct reader ids = reader_of(selection->foreign_consumers); reader_left(&ids) >= sizeof(id);)
+        if (reader_le64(&ids) == id)
+            return true;
+    return false;
+}
+
+bool consumer_is_concerned(struct selection filter, uint64_t id, const struct selection *selection)
+{
+    if (type_filter_is_set(filter.channel_type) &&
+        !type_filter_matches(selection->channel_type, (uint8_t)type_filter_get(filter.channel_type)))
+        return false;
+    return prefix_meets(filter.channel_prefix, selection) && !is_foreign(id, selection);
 }
 
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
@@ -96,8 +133,9 @@ uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, u
     return is_of_cluster && slot < consumer->slots_count ? consumer->indexes[slot] : 0;
 }
 
-struct consumer_progress consumer_progress_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
+struct consumer_progress consumer_progress_in(const struct consumer_state *state, uint64_t cluster, uint32_t slot)
 {
+    const struct consumer *consumer = &state->stated;
     return (struct consumer_progress){consumer->channel_type, consumer->channel_prefix,
-                                      consumer_confirmed(consumer, cluster, slot)};
+                                      consumer_confirmed(consumer, cluster, slot), consumer_id(state)};
 }

@@ -46,6 +46,7 @@ struct consumer_progress {
     struct type_filter channel_type;
     struct bytes channel_prefix;
     uint64_t confirmed; /* log index; 0: nothing */
+    uint64_t id;        /* consumer_id */
 };
 
 /* The result of a request to change a consumer. Every value but the first is a reason why nothing has changed. */
@@ -70,14 +71,25 @@ void consumers_fields(struct codec *codec, struct consumers *consumers);
 struct selection consumer_filter(const struct consumer *consumer);
 /* Checks that the request `stated` has the owner and the filter of `stored`. An empty owner matches every owner. */
 MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored, const struct consumer *stated);
-/* Whether some channel can match both a consumer's filter and a selection. If the selection has lost its channel id or
- * prefix, every id that begins with its token_prefix counts as selected. */
-bool consumer_filter_meets(struct selection filter, const struct selection *selection);
+/* Returns a number that stands for a consumer, and so for its filter, but is not derived from any name. A consumer that
+ * is created again, or starts again after a restore, gets another one. The value is stored, and must not change. */
+uint64_t consumer_id(const struct consumer_state *state);
+/* Returns a value for selection.foreign_consumers, in arena: the ids, each as le64, of the consumers whose prefixes
+ * exclude all channels of the selection. The selection must still have its names. */
+struct bytes consumers_list_foreign(const struct consumers *consumers, const struct selection *selection,
+                                    struct arena *arena);
+/* Returns whether the consumer with this filter and id can have messages of a selection. Every decision whether a
+ * delete or a job waits for a consumer is made here.
+ *
+ * It can if some channel matches both its filter and the selection. The channel need not exist: the consumer may have
+ * its messages from before it was forgotten. If the selection has lost its channel id or prefix, a consumer counts unless
+ * the type, the token_prefix or foreign_consumers excludes it. */
+bool consumer_is_concerned(struct selection filter, uint64_t id, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
-/* Returns the consumer's filter and confirmed log index for one slot. The result borrows from consumer. */
-struct consumer_progress consumer_progress_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+/* Returns the consumer's filter and confirmed log index for one slot. The result borrows from state. */
+struct consumer_progress consumer_progress_in(const struct consumer_state *state, uint64_t cluster, uint32_t slot);
 /* Returns the time since which a delete made at deleted_ms has waited for the consumer's confirmation. That is never
  * before the consumer was created. Returns 0 if deleted_ms is 0, which means that no delete is waiting. */
 static inline uint64_t consumer_pending_since(const struct consumer_state *state, uint64_t deleted_ms)

@@ -110,3 +110,10 @@ void selection_withhold(struct selection *selection)
     if (selection->forget_channels) /* the prefix may be the whole name of a channel that the job forgets */
         withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
 }
+
+bool selection_loses_channels(const struct selection *selection)
+{
+    struct selection left = *selection;
+    selection_withhold(&left);
+    return (left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0;
+}

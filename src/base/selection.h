@@ -56,6 +56,9 @@ struct selection {
     /* For a job of a limited token: the token's prefix, with which every selected channel id begins. selection_withhold
      * keeps it, so that an ended job does not wait for the consumers of other prefixes. */
     struct bytes token_prefix;
+    /* For a job that will lose its channel id or prefix: the consumers whose filters these names had excluded when it
+     * began (consumers_list_foreign). selection_withhold keeps it. */
+    struct bytes foreign_consumers;
 };
 
 static inline struct fields selection_fields(const struct selection *selection)
@@ -70,6 +73,7 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"withheld", FIELD_NUMBER, FIELD_AT(selection, withheld), SELECTION_NAMES},
         {"names_hash", FIELD_BYTES, FIELD_AT(selection, names_hash), SELECTION_HASH_DIGITS},
         {"token_prefix", FIELD_BYTES, FIELD_AT(selection, token_prefix), CHANNEL_ID_MAX_BYTES},
+        {"foreign_consumers", FIELD_BYTES, FIELD_AT(selection, foreign_consumers), FOREIGN_CONSUMERS_MAX_BYTES},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }
@@ -92,15 +96,18 @@ static inline struct selection selection_of_channel(struct channel channel)
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};
 }
 /* Returns a selection that has the channel of a delete record. If that channel is forgotten, the selection has all
- * channels that it may have been, and only serves consumer_filter_meets. */
+ * channels that it may have been, and only serves consumer_is_concerned. */
 static inline struct selection selection_of_record(struct channel channel, struct channel_trace trace)
 {
     struct selection ret = selection_of_channel(channel);
     ret.token_prefix = trace.token_prefix;
+    ret.foreign_consumers = trace.foreign_consumers;
     return ret;
 }
 /* Removes the names that a finished job must not keep, because they can be personal data: the users, the channel id,
  * and with forget_channels the channel prefix. Records them in `withheld`. */
 void selection_withhold(struct selection *selection);
+/* Returns whether selection_withhold removes, or has removed, the channel id or the prefix. */
+bool selection_loses_channels(const struct selection *selection);
 
 #endif

@@ -113,7 +113,7 @@ static void consumer_progress_fields(struct codec *codec, struct consumer_progre
 {
     codec_u32(codec, &progress->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &progress->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &progress->confirmed);
+    CODEC_NUMBERS(codec, &progress->confirmed, &progress->id);
 }
 
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
@@ -369,6 +369,8 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     codec_bool(codec, &job->is_purged_everywhere);
     codec_bool(codec, &job->is_confirmed);
     codec_bool(codec, &job->is_old);
+    codec_bool(codec, &job->is_elsewhere);
+    codec_block(codec, &job->recorded_channel_id, CHANNEL_ID_MAX_BYTES);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,

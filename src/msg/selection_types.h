@@ -77,7 +77,27 @@ struct msg_delete_job {
     bool is_applied_everywhere, is_purged_everywhere;
     bool is_confirmed; /* by all consumers of the query that it concerns */
     bool is_old;       /* it has ended so long ago that only a block or a legal hold keeps it */
+    /* Of an ended job that had a channel id: */
+    bool is_elsewhere;                /* the id belongs to another slot */
+    struct bytes recorded_channel_id; /* the id, while a delete record of the job has it; otherwise empty */
 };
+
+/* Returns all that the slot knows about the channels of a job, for consumer_is_concerned. */
+static inline struct selection msg_job_channels(const struct msg_delete_job *job)
+{
+    struct selection ret = job->selection;
+    if (job->recorded_channel_id.len > 0)
+        ret.channel_id = job->recorded_channel_id;
+    return ret;
+}
+
+/* Returns the log index that the consumers which a job concerns must confirm in its slot; 0: none. They must confirm the
+ * entry that began the job, even if the job has deleted nothing in this slot. That covers selected messages that other
+ * requests deleted shortly before the job. */
+static inline uint64_t msg_job_index_to_confirm(const struct msg_delete_job *job)
+{
+    return job->is_elsewhere ? 0 : MAX(job->log_index, job->last_index);
+}
 
 /* The place of a job in a list. Lists descend, by `major` and then by `minor`. */
 struct msg_job_place {

@@ -144,6 +144,7 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
         add_slice(&input, row->trace.token_prefix);
+        add_slice(&input, row->trace.foreign_consumers);
     }
     /* Chains the hashes of the ranges, because their number varies. */
     struct hash128 chain = {0, 0};

@@ -366,6 +366,7 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
+    codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
 }
 
 static void drop_senders_fields(struct codec *codec, struct command_drop_senders *drop)

@@ -194,8 +194,9 @@ struct command_forget {
     uint32_t users_count;      /* at most FORGET_USERS_MAX */
     bool has_more_users;       /* the list is not complete, so the channel stays */
     struct delete_origin origin;
-    uint64_t name_key;         /* random; the first FORGET of a slot stores it as STORE_SLOT_NAME_KEY */
-    struct bytes token_prefix; /* for struct channel_trace: empty, or allowed by command_may_keep_prefix */
+    uint64_t name_key;              /* random; the first FORGET of a slot stores it as STORE_SLOT_NAME_KEY */
+    struct bytes token_prefix;      /* for struct channel_trace: empty, or allowed by command_may_keep_prefix */
+    struct bytes foreign_consumers; /* for struct channel_trace */
 };
 
 /* Whether a prefix may remain of a channel that is forgotten: it must be true, and must not be the whole id. */

@@ -19,7 +19,7 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
 
     struct consumer_progress *progress = &reading->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * consumers->count];
     for (uint32_t i = 0; i < consumers->count; i++)
-        progress[i] = consumer_progress_in(&consumers->items[i].stated, node_history(http_node(req->http)), slot);
+        progress[i] = consumer_progress_in(&consumers->items[i], node_history(http_node(req->http)), slot);
     return progress;
 }
 
@@ -49,10 +49,13 @@ uint32_t job_sum_slots(const struct job_sum *job)
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
-    /* A part drops the selector's user and channel names when it ends, so take them from a running part. */
+    /* A part drops the selector's user and channel names when it ends, so take them from a running part. After that, only
+     * the slot of a job's channel id knows which consumers it concerns. */
     bool has_more_names = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
-    if (job_sum_slots(job) == 0 || has_more_names) {
+    bool knows_consumers = job->first.is_elsewhere && !part->is_elsewhere;
+    if (job_sum_slots(job) == 0 || has_more_names || knows_consumers) {
         job->first = *part;
+        job->first.recorded_channel_id = arena_copy(request_scratch(req), part->recorded_channel_id);
         job->first.job = arena_copy(request_scratch(req), part->job);
         fields_keep(request_scratch(req), delete_origin_fields(&job->first.origin));
         fields_keep(request_scratch(req), selection_fields(&job->first.selection));

@@ -9,7 +9,7 @@
 
 /* One job, with the totals of its parts. */
 struct job_sum {
-    /* the first part that was found, or the first running one; its strings are in request_scratch */
+    /* the first running part, or else the first that is not is_elsewhere, or any; its strings are in request_scratch */
     struct msg_delete_job first;
     uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* the finished parts that are not applied everywhere, not purged everywhere, and not confirmed */

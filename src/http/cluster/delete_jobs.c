@@ -130,10 +130,9 @@ struct one_job {
 static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
 {
     struct one_job *job = (struct one_job *)reading;
-    /* Consumers must also confirm the entry that began the job, even if the job deleted nothing in this slot. That
-     * covers selected messages that other requests deleted shortly before the job. */
+    job->indexes[reading->scan.at] = msg_job_index_to_confirm(part);
+
     uint64_t last_index = MAX(part->log_index, part->last_index);
-    job->indexes[reading->scan.at] = last_index;
     bool is_done = delete_job_is_finished(part->state);
     bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
     if (part->state != DELETE_JOB_CANCELLED && !is_reached && job->open_count < SHOWN_SLOTS_MAX)
@@ -175,7 +174,7 @@ static enum err take_confirmations(struct request *req, struct one_job *job, str
 {
     const struct job_sum *sum = sum_of(job);
     uint32_t slots = job->reading.scan.end;
-    const struct confirmable deletes = {.selection = sum->first.selection,
+    const struct confirmable deletes = {.selection = msg_job_channels(&sum->first),
                                         .indexes = job->indexes,
                                         .slots_count = slots,
                                         .is_incomplete =

@@ -89,7 +89,7 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     struct consumer_progress *progress = &state->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
     (void)limit;
     for (uint32_t i = 0; i < state->count; i++)
-        progress[i] = consumer_progress_in(&state->shown[i]->stated, state->cluster, slot);
+        progress[i] = consumer_progress_in(state->shown[i], state->cluster, slot);
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 

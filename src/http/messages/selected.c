@@ -15,6 +15,7 @@
 #include "http/messages/selector.h"
 #include "http/messages/selection_walk.h"
 #include "http/request/access.h"
+#include "http/request/confirmations.h"
 #include "http/request/reply.h"
 #include "http/request/slot_scan.h"
 #include "sys/clock.h"
@@ -229,6 +230,20 @@ static void name_job(struct request *req, const char *salt, struct command *comm
     access_set_token_prefix(req, &job->selection);
 }
 
+static void begin_in_slots(struct request *req)
+{
+    struct deletion *deletion = req->state;
+    req->timed_from_ms = clock_mono_ms();
+    delete_jobs_begin(req, &deletion->command, deletion->has_client_salt, begun);
+}
+
+static void consumers_read(struct request *req)
+{
+    struct deletion *deletion = req->state;
+    confirmations_set_foreign(req, &deletion->command.delete_job.selection);
+    begin_in_slots(req);
+}
+
 static void begin(struct request *req)
 {
     struct deletion *deletion = req->state;
@@ -238,8 +253,13 @@ static void begin(struct request *req)
         deletion->salt = salt;
     }
     name_job(req, deletion->salt, &deletion->command);
-    req->timed_from_ms = clock_mono_ms();
-    delete_jobs_begin(req, &deletion->command, deletion->has_client_salt, begun);
+
+    /* A job that loses the names of its channels cannot tell later which consumers these have excluded. So it notes them
+     * now. That comes after name_job, so that a retry has the same id whatever the consumers are. */
+    if (selection_loses_channels(&deletion->command.delete_job.selection))
+        confirmations_ask(req, consumers_read);
+    else
+        begin_in_slots(req);
 }
 
 /* Like visit, but gives up instead of delaying or failing the erasure. */

@@ -41,7 +41,7 @@ static void compare(struct request *req, const struct consumers *consumers, cons
     for (uint32_t i = 0; i < consumers->count; i++) {
         const struct consumer *consumer = &consumers->items[i].stated;
         struct selection filter = consumer_filter(consumer);
-        if (!consumer_filter_meets(filter, &deletes->selection))
+        if (!consumer_is_concerned(filter, consumer_id(&consumers->items[i]), &deletes->selection))
             continue;
         struct confirmation *item = &ret->items[ret->count++];
         memcpy(item->name, consumer->name.data, consumer->name.len);
@@ -51,24 +51,52 @@ static void compare(struct request *req, const struct consumers *consumers, cons
     }
 }
 
-enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
-                            struct why *why)
+/* Decodes the consumers that confirmations_ask has read into arena, which the caller initializes. Call free_consumers
+ * afterwards, also after an error. */
+static enum err take_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
 {
-    *ret = (struct confirmations){.count = 0};
     if (req->call.err != OK)
         return why_set(why, req->call.err, "the consumers cannot be read from slot 0: %s", req->call.why.text);
 
     struct msg_answer answer;
+    enum err err = node_answer(http_node(req->http), &req->call, 0, arena, &answer, why);
+    if (err == OK)
+        *ret = answer.consumers;
+    return err;
+}
+
+/* The answer has a cursor for each consumer and slot, and a request that waits reads it many times. */
+static void free_consumers(struct request *req, struct arena *arena)
+{
+    arena_done(arena);
+    if (req->call.err == OK)
+        exchange_free_answer(exchange_of(req), &req->call);
+}
+
+enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
+                            struct why *why)
+{
+    struct consumers consumers = {0};
     struct arena arena;
     arena_init(&arena);
-    enum err err = node_answer(http_node(req->http), &req->call, 0, &arena, &answer, why);
-    if (err == OK)
-        compare(req, &answer.consumers, deletes, ret);
+    *ret = (struct confirmations){.count = 0};
 
-    /* The answer has a cursor for each consumer and slot, and a request that waits reads it many times. */
-    arena_done(&arena);
-    exchange_free_answer(exchange_of(req), &req->call);
+    enum err err = take_consumers(req, &arena, &consumers, why);
+    if (err == OK)
+        compare(req, &consumers, deletes, ret);
+    free_consumers(req, &arena);
     return err;
+}
+
+void confirmations_set_foreign(struct request *req, struct selection *selection)
+{
+    struct consumers consumers = {0};
+    struct arena arena;
+    arena_init(&arena);
+
+    if (take_consumers(req, &arena, &consumers, NULL) == OK)
+        selection->foreign_consumers = consumers_list_foreign(&consumers, selection, &req->arena);
+    free_consumers(req, &arena);
 }
 
 json_t *confirmations_json(const struct confirmations *sum)

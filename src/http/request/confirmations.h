@@ -36,6 +36,9 @@ void confirmations_ask(struct request *req, request_handler *next);
  * Errors: those of the read of slot 0. *ret is valid even then, with is_known false */
 enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
                             struct why *why);
+/* Sets selection->foreign_consumers from the consumers that confirmations_ask has read. Call it instead of
+ * confirmations_take. If slot 0 could not be read, it excludes no consumer. */
+void confirmations_set_foreign(struct request *req, struct selection *selection);
 /* Returns an object with the members `consumers` and `confirmed_everywhere`. */
 struct json_t *confirmations_json(const struct confirmations *sum);
 /* Appends the members of confirmations_json to an open JSON object that already has a member. */

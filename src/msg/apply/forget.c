@@ -303,7 +303,9 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                             .channel = head->channel,
                             .erases = command->origin.erases,
                             .at = head->row.forgotten,
-                            .trace = {.number = head->row.number, .token_prefix = command->token_prefix},
+                            .trace = {.number = head->row.number,
+                                      .token_prefix = command->token_prefix,
+                                      .foreign_consumers = command->foreign_consumers},
                             .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
     err = change_rows(&forget, head, command, &is_gone);
     if (err != OK) {

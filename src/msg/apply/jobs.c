@@ -311,15 +311,14 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
-    struct selection left = *selection;
-    selection_withhold(&left);
-    if ((left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
+    if (!selection_loses_channels(selection))
         return OK;
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
+        row->selection.foreign_consumers = BYTES_NONE; /* this part concerns no consumer, so it can save the space */
         return OK;
     }
 

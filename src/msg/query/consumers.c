@@ -26,7 +26,7 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
 
         seen++;
         const struct selection channel = selection_of_record(record->channel, record->trace);
-        if (seen == RECORDS_MAX || consumer_filter_meets(filter, &channel))
+        if (seen == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS);
     }
     return store_iter_done(iter);

@@ -24,6 +24,7 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
         .trace = row->trace,
     };
     ret->trace.token_prefix = arena_copy(arena, row->trace.token_prefix);
+    ret->trace.foreign_consumers = arena_copy(arena, row->trace.foreign_consumers);
     fields_keep(arena, delete_origin_fields(&ret->origin));
 }
 

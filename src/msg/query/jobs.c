@@ -63,7 +63,30 @@ static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job 
                                    .last_index = row->last_index,
                                    .held_messages = row->held_messages,
                                    .ended_index = row->ended_index,
-                                   .changed_index = row->changed_index};
+                                   .changed_index = row->changed_index,
+                                   .is_elsewhere = row->channels == JOB_CHANNELS_NONE};
+}
+
+/* The first delete of a job follows soon after its beginning. A search for it reads at most this many records. */
+enum { FIRST_DELETE_SEARCH_MAX = 64 };
+
+/* Sets item->recorded_channel_id. An ended job has lost its channel id, but its delete records have the id until the
+ * channel is forgotten. With it, consumers that are younger than the job can be excluded too. */
+static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
+{
+    if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
+        return OK;
+
+    struct store_iter *iter =
+        store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, item->log_index + 1, item->last_index);
+    for (uint32_t seen = 0; seen < FIRST_DELETE_SEARCH_MAX && store_iter_next(iter); seen++) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (bytes_is_equal(record->origin.request_id, item->job)) {
+            item->recorded_channel_id = arena_copy(source.arena, record->channel.id);
+            break;
+        }
+    }
+    return store_iter_done(iter);
 }
 
 enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
@@ -103,30 +126,33 @@ struct job_page_search {
     uint32_t capacity, examined;
     struct offered_job *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
+    enum err err; /* the first error of describe */
 };
 
-/* Consumers must also confirm the entry that began the job, even if the job has deleted nothing in this slot. */
-static bool is_confirmed(const struct msg_jobs_query *query, const struct row_delete_job *row)
+static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_delete_job *item)
 {
+    const struct selection channels = msg_job_channels(item);
     for (uint32_t i = 0; i < query->consumers_count; i++) {
         const struct consumer_progress *consumer = &query->consumers[i];
         const struct selection filter = {.channel_type = consumer->channel_type,
                                          .channel_prefix = consumer->channel_prefix};
-        if (consumer->confirmed < MAX(row->log_index, row->last_index) &&
-            consumer_filter_meets(filter, &row->selection))
+        if (consumer->confirmed < msg_job_index_to_confirm(item) &&
+            consumer_is_concerned(filter, consumer->id, &channels))
             return false;
     }
     return true;
 }
 
-static struct msg_delete_job describe(const struct job_page_search *listing, const struct row_delete_job *row)
+static struct msg_delete_job describe(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_job item = item_of(listing->source.slot, row);
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
         item.is_old = row->ended_index <= listing->floor.requested;
-        item.is_confirmed = is_confirmed(listing->query, row);
+        if (listing->err == OK)
+            listing->err = find_recorded_channel(listing->source, &item);
+        item.is_confirmed = is_confirmed(listing->query, &item);
     }
     return item;
 }
@@ -171,7 +197,7 @@ static enum err list_running(struct job_page_search *listing)
 }
 
 /* Whether a job belongs to a list that comes in pages. */
-static bool is_listed(const struct job_page_search *listing, const struct row_delete_job *row)
+static bool is_listed(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
@@ -333,6 +359,8 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
         err = slot_read_floor(msg->store, snapshot, query->slot, &listing.floor, NULL);
     if (err == OK)
         err = list_jobs(&listing);
+    if (err == OK)
+        err = listing.err;
     store_snapshot_free(msg->store, snapshot);
     if (err != OK)
         return why_set(why, err, "cannot read the delete jobs of slot %u", query->slot);

@@ -419,6 +419,7 @@ static void find_channels_done(struct group *group, struct task *task)
         command.forget.origin = task->stored.origin;
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
+        command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
         if (!propose(group, &command))
             break;

@@ -33,7 +33,7 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct msg_answer answer;
     struct arena arena;
     for (uint32_t i = 0; i < consumers->count; i++)
-        progress[i] = consumer_progress_in(&consumers->items[i].stated, node_history(lag->node), slot);
+        progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
     const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, consumers->count}};
     arena_init(&arena);
     enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */

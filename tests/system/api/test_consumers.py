@@ -207,16 +207,97 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
         equal([status(path) for path in paths], [({"mine": "confirmed"}, True)] * 4)
         equal(it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"], {"confirmed": 1, "pending": 0})
 
-        # The prefix is not kept if it is the whole id of the channel. Then any consumer of the type may have seen it.
-        equal([status(path) for path in whole], [({"mine": "confirmed", "theirs": "pending"}, False)] * 2)
+        equal([status(path) for path in whole], [({"mine": "confirmed"}, True)] * 2)
 
-        # So may every consumer with a longer or a shorter prefix.
-        for name, prefix in (("long", "room-7"), ("short", "r")):
+        # For later consumers, only the token's prefix is left. Those with a longer or a shorter one count.
+        for name, prefix in (("long", "room-7"), ("short", "r"), ("late", "hall-")):
             it.ask("app", "PUT", f"/v1/consumers/{name}", {"channel_prefix": prefix}, expect=200)
         equal(
             [status(path) for path in paths],
             [({"mine": "confirmed", "long": "pending", "short": "pending"}, False)] * 4,
         )
+
+        # The prefix is not kept if it is the whole id of the channel. Then every later consumer of the type counts.
+        equal([set(status(path)[0]) for path in whole], [{"mine", "long", "short", "late"}] * 2)
+
+
+def test_a_job_waits_only_for_consumers_that_can_have_its_messages(_daemon):
+    it = Guarded("--cluster-slot-count", "4")
+    grants = {"all": "read,delete", "room": "delete@2/room-7", "two": "delete@2/hall-,delete@2/room-7"}
+    it.tokens |= {name: make_token(name, roles, it.file) for name, roles in grants.items()}
+    filters = {
+        "groups": {"channel_type": 3},
+        "acme": {"channel_type": 2, "channel_prefix": "acme-"},
+        "rooms": {"channel_prefix": "room-"},
+        "longer": {"channel_prefix": "room-70"},
+        "eight": {"channel_prefix": "room-8"},
+    }
+
+    def erase(who, **selector):
+        job = it.ask(who, "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, **selector}, expect=202)
+        certificate_of(job.headers["location"])
+        return job.headers["location"]
+
+    def certificate_of(path):
+        def issued():
+            reply = it.ask("all", "GET", f"{path}/certificate?wait=5s")
+            return reply.status == 200 and reply.json
+
+        return wait_until(issued, 60, "a certificate")
+
+    def send():
+        it.ask("app", "POST", "/v1/channels/2/room-7/messages", {"payload": "hi", "from_uid": "ann"}, expect=201)
+
+    def expect_pending(path, names):
+        """The status, the certificate and the list of open jobs must agree."""
+        found, is_confirmed = states(it.ask("all", "GET", path, expect=200).json)
+        equal(({name for name in found if found[name] == "pending"}, is_confirmed), (names, not names), path)
+        equal(certificate_of(path).get("consumers", {}).get("pending", 0), len(names), path)
+        if path.startswith("/v1/jobs/"):
+            listed = it.ask("all", "GET", "/v1/jobs?state=open", expect=200).json["jobs"]
+            equal(path in [f"/v1/jobs/{job['id']}" for job in listed], bool(names), path)
+
+    def create(name, members):
+        it.ask("all", "PUT", f"/v1/consumers/{name}", members, expect=200)
+
+    def remove(name):
+        it.ask("all", "DELETE", f"/v1/consumers/{name}", expect=200)
+
+    with it:
+        for name, members in filters.items():
+            create(name, members)
+
+        # While the channel has its name, consumers that come after the job are told apart too.
+        send()
+        first = erase("room", channel_id="room-7")
+        create("late-acme", filters["acme"])
+        create("late-rooms", filters["rooms"])
+        expect_pending(first, {"rooms", "late-rooms"})
+        remove("late-rooms")
+        remove("rooms")
+        expect_pending(first, set())
+        create("rooms", filters["rooms"])
+
+        send()
+        gone = it.ask("all", "DELETE", "/v1/channels/2/room-7?erase=1", expect=200).json["delete_id"]
+        cases = {
+            erase("two", channel_id="room-7", from_uid="ann"): {"rooms"},  # it finds no message
+            erase("all", channel_id="room-7", forget_channels=True): {"rooms"},
+            f"/v1/deletes/{gone}": {"rooms"},
+            erase("all", channel_prefix="room-7", forget_channels=True): {"rooms", "longer"},
+            erase("all", from_uid="ann"): {"rooms", "longer", "eight", "acme", "late-acme"},
+        }
+        for path, names in cases.items():
+            expect_pending(path, names)
+        remove("rooms")
+        for path, names in cases.items():
+            expect_pending(path, names - {"rooms"})
+
+        # A consumer that was excluded does not pass that on to another one with its name.
+        remove("acme")
+        create("acme", filters["rooms"])
+        for path, names in cases.items():
+            expect_pending(path, names - {"rooms"} | {"acme"})
 
 
 def changed(cursor, change):

@@ -252,6 +252,88 @@ START_TEST(lists_have_the_unfinished_jobs)
 }
 END_TEST
 
+static struct consumer_state consumer_of(const char *prefix, uint64_t cluster, uint64_t since_index)
+{
+    return (struct consumer_state){{.channel_prefix = bytes_of_string(prefix), .cluster = cluster},
+                                   .since_index = since_index};
+}
+
+/* Whether the slot's part of the only job waits for a consumer that has confirmed nothing. */
+static bool waits_for(uint32_t slot, struct consumer_state consumer)
+{
+    const struct consumer_progress progress = consumer_progress_in(&consumer, consumer.stated.cluster, slot);
+    return count_listed((struct msg_jobs_query){
+               .slot = slot, .list = MSG_JOBS_OPEN, .consumers = &progress, .consumers_count = 1}) > 0;
+}
+
+static void begin_in_room(uint32_t slot, struct consumers consumers)
+{
+    struct selection room = selection_of_channel(channel_of("room-7"));
+    room.foreign_consumers = consumers_list_foreign(&consumers, &room, &rig.arena);
+    apply(slot, (struct command_delete_job){.step = DELETE_JOB_BEGIN, .job = name_of("job", 0), .selection = room});
+    step(slot, DELETE_JOB_SPREAD, 0);
+}
+
+static void end_and_prove(uint32_t slot, uint64_t deletes)
+{
+    apply(slot, (struct command_delete_job){.step = DELETE_JOB_END,
+                                            .job = name_of("job", 0),
+                                            .deletes = deletes,
+                                            .last_index = deletes > 0 ? rig.index[slot] : 0});
+    prove(slot, rig.index[slot], rig.index[slot]);
+}
+
+START_TEST(a_job_without_its_channel_id_knows_foreign_consumers)
+{
+    struct consumer_state known[] = {consumer_of("room-", 1, 10), consumer_of("room-70", 1, 11)};
+    uint32_t home = rig_slot(channel_of("room-7")), other = (home + 1) % RIG_SLOTS;
+    rig_open_memory(&rig);
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        begin_in_room(slot, (struct consumers){known, .count = ARRAY_LEN(known)});
+        end_and_prove(slot, 0);
+    }
+
+    ck_assert(waits_for(home, known[0]));
+    ck_assert(!waits_for(home, known[1]));
+    ck_assert(!waits_for(other, known[0]));
+
+    /* Neither a later consumer nor one of a restored cluster is taken for the foreign one. */
+    ck_assert(waits_for(home, consumer_of("room-", 1, 12)));
+    ck_assert(waits_for(home, consumer_of("room-", 2, 11)));
+    rig_close(&rig);
+}
+END_TEST
+
+static void delete_first(struct channel channel, struct bytes request_id)
+{
+    const struct command command = {
+        .kind = COMMAND_DELETE,
+        .delete_ = {
+            .channel = channel, .ranges = &(struct range){1, 1}, .ranges_count = 1, .origin.request_id = request_id}};
+    msg_result_free(rig_apply(&rig, rig_slot(channel), &command));
+}
+
+START_TEST(a_job_finds_its_channel_id_in_its_own_records)
+{
+    uint32_t home = rig_slot(channel_of("room-7"));
+    char hall[32] = "";
+    for (int i = 0; i == 0 || rig_slot(channel_of(hall)) != home; i++)
+        (void)snprintf(hall, sizeof(hall), "hall-%d", i);
+    rig_open_memory(&rig);
+    rig_fill(&rig, hall, 1);
+    rig_fill(&rig, "room-7", 1);
+
+    begin_in_room(home, (struct consumers){0});
+    delete_first(channel_of(hall), bytes_of_string("another request"));
+    delete_first(channel_of("room-7"), name_of("job", 0));
+    end_and_prove(home, 1);
+
+    ck_assert(waits_for(home, consumer_of("room-", 1, 10)));
+    ck_assert(!waits_for(home, consumer_of("hall-", 1, 11)));
+    rig_close(&rig);
+}
+END_TEST
+
 static bool is_refused(int user)
 {
     struct message_body message = message_from("text", "", "");
@@ -323,5 +405,6 @@ Suite *suite_jobs(void)
                       more_slots_allow_fewer_jobs, slots_share_the_users_of_a_job, slots_share_their_rules,
                       a_node_refuses_large_jobs_if_its_slots_have_too_many_names, each_user_of_a_job_is_found,
                       lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it,
-                      a_cancelled_job_is_not_renewed);
+                      a_cancelled_job_is_not_renewed, a_job_without_its_channel_id_knows_foreign_consumers,
+                      a_job_finds_its_channel_id_in_its_own_records);
 }

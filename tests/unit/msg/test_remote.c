@@ -110,7 +110,7 @@ static const struct msg_query queries[] = {
      .rules = {.counts = true, .rule = {.name = {(const uint8_t *)"r", 1}, .limits = {1, 2, 3, 4}}}},
     {.kind = MSG_QUERY_LAGS,
      .slot = 20,
-     .lags = {&(const struct consumer_progress){{3}, {(const uint8_t *)"a", 1}, 9}, 1}},
+     .lags = {&(const struct consumer_progress){{3}, {(const uint8_t *)"a", 1}, 9, 5}, 1}},
 };
 enum { QUERIES = sizeof(queries) / sizeof(queries[0]) };
 

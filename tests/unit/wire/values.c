@@ -327,6 +327,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->forget.users_count = (uint32_t)rng_below(rng, ARRAY_LEN(users) + 1);
         ret->forget.has_more_users = gen_bool(rng);
         ret->forget.token_prefix = bytes_of(ret->forget.channel.id.data, rng_below(rng, ret->forget.channel.id.len));
+        ret->forget.foreign_consumers = gen_bool(rng) ? bytes_of_string("8 bytes.") : BYTES_NONE;
         break;
     }
     default:
@@ -676,6 +677,7 @@ bool same_command(const struct command *a, const struct command *b)
                a->forget.name_key == b->forget.name_key && a->forget.users_count == b->forget.users_count &&
                a->forget.has_more_users == b->forget.has_more_users &&
                bytes_is_equal(a->forget.token_prefix, b->forget.token_prefix) &&
+               bytes_is_equal(a->forget.foreign_consumers, b->forget.foreign_consumers) &&
                (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&
