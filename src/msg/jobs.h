@@ -32,6 +32,21 @@ MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t flo
 MUST_USE enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
                                         uint64_t *ret);
 
+struct msg_awaited_query {
+    uint32_t slot;
+    uint64_t floor, max_index; /* the search covers (floor, max_index] */
+    uint64_t front;            /* no delete record is at or below this log index */
+    uint64_t from_ms, to_ms;   /* a proof of this period is recent */
+};
+struct msg_awaited {
+    uint64_t index; /* 0: there is none */
+    bool is_proven;
+};
+/* Finds the first entry whose certificate a client may still wait for, because its proof is missing or recent. Such an
+ * entry is the last change of an ended job, or a delete or an edit with `erase`. Reads the delete records that lack an
+ * older proof, so the caller must limit their number with max_index. Errors: those of the store */
+MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
+
 /* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
  * scope: purge_scope_of that delete or job.
  * Errors: those of the store */

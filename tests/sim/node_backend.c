@@ -152,22 +152,35 @@ static void free_call(struct node_call *call, void *arg)
     free(call);
 }
 
-/* full-sync N to=M [slot=]: an operator asks node N for a full copy of M's replica. */
-static enum step do_full_sync(struct world *world, const struct words *words)
+/* Starts an operator's call for the slot of the command. No one waits for the answer. */
+static enum step start_admin_call(struct machine *machine, const struct words *words, struct node_call wanted)
 {
-    LIVE(machine)
     struct node_call *call = alloc_zero(sizeof(*call));
-    call->kind = NODE_CALL_FULL_SYNC;
+    *call = wanted;
     call->slot = (slot_id)words_number(words, "slot", 0);
     call->deadline_ms = machine_now_ms(machine) + 1000;
     call->on_done = free_call;
-    call->full_sync.node = words_number(words, "to", 0);
     if (node_call_start(machine->node, call, NULL) != OK) {
         free(call);
         return STEP_NOTHING;
     }
     machine_turn(machine);
     return STEP_OK;
+}
+
+/* full-sync N to=M [slot=]: an operator asks node N for a full copy of M's replica. */
+static enum step do_full_sync(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    const struct node_call call = {.kind = NODE_CALL_FULL_SYNC, .full_sync.node = words_number(words, "to", 0)};
+    return start_admin_call(machine, words, call);
+}
+
+/* force-floor N [slot=]: an operator asks node N to remove all records of the delete log. */
+static enum step do_force_floor(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    return start_admin_call(machine, words, (struct node_call){.kind = NODE_CALL_COLLECT, .collect.force_floor = true});
 }
 
 static enum step do_elect(struct world *world, const struct words *words)
@@ -547,6 +560,7 @@ static const struct {
     {"transfer", do_transfer},
     {"drain", do_drain},
     {"full-sync", do_full_sync},
+    {"force-floor", do_force_floor},
     {"send", do_send},
     {"retry", do_retry},
     {"delete", do_delete},

@@ -216,15 +216,26 @@ static uint64_t count_read_jobs(const struct machine *machine)
     return count;
 }
 
-uint64_t count_held_jobs(const struct machine *machine, slot_id slot)
+static uint64_t count_records(const struct machine *machine, slot_id slot)
 {
-    const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_HELD, .below = {UINT64_MAX, UINT64_MAX}};
+    struct msg_slot_state state;
+    return msg_get_slot_state(machine->msg, slot, &state, NULL) == OK ? state.delete_log_count : UINT64_MAX;
+}
+
+static uint64_t count_jobs(const struct machine *machine, slot_id slot, uint8_t list)
+{
+    const struct msg_jobs_query query = {.slot = slot, .list = list, .below = {UINT64_MAX, UINT64_MAX}};
     struct msg_delete_jobs jobs;
     struct arena arena;
     arena_init(&arena);
     enum err err = msg_list_delete_jobs(machine->msg, &query, &arena, &jobs, NULL);
     arena_done(&arena);
     return err == OK && !jobs.more ? jobs.count : UINT64_MAX;
+}
+
+uint64_t count_held_jobs(const struct machine *machine, slot_id slot)
+{
+    return count_jobs(machine, slot, MSG_JOBS_HELD);
 }
 
 static enum step expect_of_machine(struct world *world, struct machine *machine, const struct words *words)
@@ -276,6 +287,9 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
                    {"leftovers", count_leftovers(machine, (slot_id)slot)},
                    {"purges", metrics.purges_total},
                    {"held-jobs", count_held_jobs(machine, (slot_id)slot)},
+                   {"jobs", count_jobs(machine, (slot_id)slot, MSG_JOBS_NEWEST)},
+                   {"records", count_records(machine, (slot_id)slot)},
+                   {"late-delete-log", metrics.overdue[NODE_WORK_DELETE_LOG].ms > 0},
                    {"commit", status.commit},
                    {"applied", status.applied},
                    {"base", status.base.index},

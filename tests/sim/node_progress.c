@@ -10,6 +10,7 @@
 #include "memdisk_internal.h"
 #include "msg/jobs.h"
 #include "msg/msg.h"
+#include "node/limits.h"
 #include "node_expect.h"
 #include "node_witness.h"
 
@@ -80,17 +81,26 @@ static bool has_late_disk(struct machine *machine, struct why *why)
     return false;
 }
 
+/* Finds the first job or erasure up to max_index that has no proof, or one that is less than keep_ms from now. */
+static struct msg_awaited find_awaited(struct machine *machine, slot_id slot, uint64_t max_index, uint64_t keep_ms)
+{
+    const struct msg_awaited_query query = {.slot = slot,
+                                            .max_index = max_index,
+                                            .from_ms = node_ago_ms(machine->node, keep_ms),
+                                            .to_ms = node_time_ms(machine->node) + keep_ms};
+    struct msg_awaited found;
+    return msg_find_awaited(machine->msg, &query, &found) == OK ? found : (struct msg_awaited){0};
+}
+
 /* Whether a node that has lost its disk keeps the slot's delete log from being collected: as a member, or because a job
- * waits for its purge. */
+ * or an erasure waits for its purge. */
 static bool awaits_lost_node(struct world *world, slot_id slot)
 {
     node_id leader = world_leader(world, slot);
-    uint64_t job = 0;
     bool is_any_lost = false;
     for (node_id id = 1; id <= world->nodes; id++)
         is_any_lost |= world_has_lost_disk(world, id);
-    if (is_any_lost && leader != 0 &&
-        msg_find_unpurged_job(world->machines[leader].msg, slot, 0, UINT64_MAX, &job) == OK && job != 0)
+    if (is_any_lost && leader != 0 && find_awaited(&world->machines[leader], slot, UINT64_MAX, 0).index != 0)
         return true;
     return world_lacks_member(world, slot);
 }
@@ -126,6 +136,10 @@ static bool has_old_delete_record(struct machine *machine, const struct node_slo
         store_iter_delete_log(machine->store, NULL, view->slot, NULL, state.requested_floor + 1, UINT64_MAX);
     bool is_old = store_iter_next(iter) && store_iter_delete_record(iter)->deleted_at_ms <
                                                node_ago_ms(machine->node, options->delete_log_retention_ms);
+
+    /* After `quiet days=`, a job or an erasure can be old when it is proven. It then stays for its certificate. */
+    if (is_old && options->delete_log_retention_ms > NODE_PROVEN_KEEP_MS)
+        is_old = !find_awaited(machine, view->slot, store_iter_seq(iter), NODE_PROVEN_KEEP_MS).is_proven;
     return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
                                            (is_old && !awaits_lost_node(machine->world, view->slot)));
 }

@@ -5,6 +5,7 @@
 
 #include "msg/apply/jobs.h"
 #include "msg/jobs.h"
+#include "store/proofs.h"
 
 /* The most jobs that are read for one page, whether they are returned or not, and for one rise of the floor. */
 enum { EXAMINED_MAX = 2000 };
@@ -465,6 +466,7 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
 struct unpurged_job {
     struct msg_proven proven;
     uint64_t max_index, found;
+    enum purge_scope scope; /* of the job at `found` */
 };
 
 static bool pass_if_purged(void *arg, const struct job_entry *entry)
@@ -472,9 +474,16 @@ static bool pass_if_purged(void *arg, const struct job_entry *entry)
     struct unpurged_job *search = arg;
     if (entry->number > search->max_index)
         return false;
-    if (entry->number > proven_purged(search->proven, purge_scope_of(entry->erases)))
+    search->scope = purge_scope_of(entry->erases);
+    if (entry->number > proven_purged(search->proven, search->scope))
         search->found = entry->number;
     return search->found == 0;
+}
+
+static enum err find_unpurged_job(struct store *store, uint32_t slot, uint64_t floor, struct unpurged_job *search)
+{
+    return store_visit_jobs(store, NULL, slot, jobs_changed_after(MAX(floor, search->proven.purged)), pass_if_purged,
+                            search);
 }
 
 enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t *ret)
@@ -482,9 +491,76 @@ enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, u
     struct unpurged_job search = {.max_index = max_index};
     enum err err = slot_read_proven(msg->store, NULL, slot, &search.proven, NULL);
     if (err == OK)
-        err = store_visit_jobs(msg->store, NULL, slot, jobs_changed_after(MAX(floor, search.proven.purged)),
-                               pass_if_purged, &search);
+        err = find_unpurged_job(msg->store, slot, floor, &search);
     *ret = search.found;
+    return err;
+}
+
+struct old_proofs {
+    const struct msg_awaited_query *query;
+    uint64_t purged; /* the proofs that were passed cover the entries up to this log index */
+    bool has_recent;
+};
+
+static bool pass_unless_recent(void *arg, const struct row_proof *row)
+{
+    struct old_proofs *old = arg;
+    old->has_recent = row->time_ms > old->query->from_ms && row->time_ms <= old->query->to_ms;
+    if (!old->has_recent)
+        old->purged = row->purged;
+    return !old->has_recent && row->purged < old->query->max_index;
+}
+
+/* Lowers *purged, the index that the slot has proven in this scope, to what it had proven before its recent proofs. */
+static enum err ignore_recent_proofs(struct store *store, const struct msg_awaited_query *query, enum purge_scope scope,
+                                     uint64_t *purged)
+{
+    struct old_proofs old = {query, .purged = query->floor};
+    enum err err = store_visit_proofs(store, NULL, query->slot, scope, query->floor + 1, pass_unless_recent, &old);
+    if (old.has_recent)
+        *purged = old.purged;
+    return err;
+}
+
+/* Sets *ret to the log index of the first record with `erase` in (after, through], or to 0. */
+static enum err find_erasing_record(struct store *store, uint32_t slot, uint64_t after, uint64_t through, uint64_t *ret)
+{
+    *ret = 0;
+    if (after >= through)
+        return OK;
+
+    struct store_iter *iter = store_iter_delete_log(store, NULL, slot, NULL, after + 1, through);
+    while (*ret == 0 && store_iter_next(iter))
+        if (store_iter_delete_record(iter)->origin.erases)
+            *ret = store_iter_seq(iter);
+    return store_iter_done(iter);
+}
+
+enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret)
+{
+    struct msg_proven proven = {0};
+    enum err err = slot_read_proven(msg->store, NULL, query->slot, &proven, NULL);
+
+    struct msg_proven long_proven = proven;
+    if (err == OK)
+        err = ignore_recent_proofs(msg->store, query, PURGE_ERASURES, &long_proven.erased);
+    if (err == OK)
+        err = ignore_recent_proofs(msg->store, query, PURGE_ALL, &long_proven.purged);
+
+    struct unpurged_job job = {long_proven, .max_index = query->max_index};
+    if (err == OK)
+        err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
+
+    /* A record counts only if it comes before that job. */
+    uint64_t record = 0;
+    if (err == OK)
+        err = find_erasing_record(msg->store, query->slot, MAX(query->front, long_proven.erased),
+                                  job.found != 0 ? job.found : query->max_index, &record);
+
+    if (record != 0)
+        *ret = (struct msg_awaited){record, record <= proven.erased};
+    else
+        *ret = (struct msg_awaited){job.found, job.found != 0 && job.found <= proven_purged(proven, job.scope)};
     return err;
 }
 

@@ -18,6 +18,10 @@
  * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate. A job that
  * a legal hold has stopped is renewed instead (msg/apply/jobs.c).
  *
+ * A certificate needs the job, or the record of the delete or edit with `erase`. If a node is down for long, these are
+ * already old when their purge is proven. So the floor of requested deletes waits for that proof, and then for
+ * NODE_PROVEN_KEEP_MS, but no longer than the retention. The other floor does not wait, and neither does force_floor.
+ *
  * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
  * is old.
  *
@@ -46,9 +50,9 @@ struct collection_plan {
     bool is_forced;                               /* a member may lack some of the records to be removed */
     node_id held_by[RAFT_MEMBERS_MAX * 2];        /* members that lack records which are old enough */
     uint32_t held_by_count;
-    bool is_held_by_job; /* a job that is not purged everywhere keeps records which are old enough */
-    uint64_t due_ms;     /* how long the oldest record has been past the retention; 0: it is not */
-    bool has_more;       /* the scan stopped at its limit, and more records may be removable */
+    struct msg_awaited awaited; /* the job or erasure that keeps records which are old enough */
+    uint64_t due_ms;            /* how long the oldest record has been past the retention; 0: it is not */
+    bool has_more;              /* the scan stopped at its limit, and more records may be removable */
 };
 
 struct bounds {
@@ -231,6 +235,36 @@ static enum err pass_excess(struct group *group, const struct bounds *bounds, ui
     return err;
 }
 
+/* Finds the first job or erasure in (floor, max_index] that must stay for its certificate. Thread: any */
+static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, raft_index front, raft_index max_index,
+                             struct msg_awaited *ret)
+{
+    /* The clock of an earlier leader may have been a little ahead. A proof from the far future keeps nothing. */
+    uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
+    const struct msg_awaited_query query = {.slot = slot,
+                                            .floor = floor,
+                                            .max_index = max_index,
+                                            .front = front,
+                                            .from_ms = node_ago_ms(node, keep_ms),
+                                            .to_ms = node_time_ms(node) + keep_ms};
+    return msg_find_awaited(node->msg, &query, ret);
+}
+
+/* Takes the floor of requested deletes back to below the first job or erasure that must stay. */
+static enum err keep_awaited(struct group *group, const struct bounds *bounds, bool force, struct collection_plan *plan)
+{
+    struct node *node = group->node;
+    raft_index floor = plan->requested_before, wanted = plan->requested_after;
+    if (wanted == floor)
+        return OK;
+
+    enum err err = force ? msg_find_unpurged_job(node->msg, group->slot, floor, wanted, &plan->awaited.index)
+                         : find_awaited(node, group->slot, floor, bounds->front, wanted, &plan->awaited);
+    if (err == OK && plan->awaited.index != 0)
+        plan->requested_after = plan->awaited.index - 1;
+    return err;
+}
+
 /* Computes the new floors. With force, both become this node's applied index, whatever the records' age. Returns
  * false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
@@ -263,9 +297,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
         ret->is_forced = true;
         ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
     }
-    raft_index unpurged_job = 0;
     if (err == OK)
-        err = msg_find_unpurged_job(node->msg, group->slot, ret->requested_before, ret->requested_after, &unpurged_job);
+        err = keep_awaited(group, &bounds, force, ret);
     if (err == ERR_CORRUPT)
         damage_found(node, group->slot);
     else if (err != OK)
@@ -275,9 +308,6 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
     upkeep_of(group)->front.term = group->term;
     upkeep_of(group)->front.index = bounds.front;
-    ret->is_held_by_job = unpurged_job != 0;
-    if (ret->is_held_by_job)
-        ret->requested_after = unpurged_job - 1;
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -291,9 +321,11 @@ static const char *blocked_by(const struct group *group, const struct collection
         return NULL;
     if (replica_is_halted(group))
         return "damaged";
-    if (plan->held_by_count > 0 || plan->is_held_by_job)
+    if (plan->held_by_count > 0 || (plan->awaited.index != 0 && !plan->awaited.is_proven))
         return "replica_behind";
-    return "running";
+
+    /* The wait after a proof ends by itself, and no operator needs to act. */
+    return plan->awaited.is_proven ? NULL : "running";
 }
 
 static bool has_work(const struct collection_plan *plan)
@@ -340,16 +372,19 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t front)
         return;
 
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, front + 1, UINT64_MAX);
+    raft_index last_record = 0;
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->deleted_at_ms >= young_ms && record->log_index >= old_to)
             break;
+        last_record = record->log_index;
     }
     enum err err = store_iter_done(iter);
     if (err == OK)
         err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
     if (err == OK)
-        err = msg_find_unpurged_job(node->msg, slot, state.requested_floor, old_to, &(uint64_t){0});
+        err =
+            find_awaited(node, slot, state.requested_floor, front, MAX(last_record, old_to), &(struct msg_awaited){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
