@@ -164,8 +164,14 @@ static bool is_missing(struct request *req, const struct one_job *job)
         return true;
     }
     struct why why;
-    why_set(&why, ERR_NOT_FOUND, "there is no job '%.*s'; the records of old ones expire", (int)req->name.len,
-            (const char *)req->name.data);
+    uint32_t slots = job->reading.scan.end, left = job_sum_slots(sum_of(job));
+    if (left > 0)
+        why_set(&why, ERR_NOT_FOUND,
+                "job '%.*s' has expired in %u of %u slots; if you still need a certificate, begin a new job",
+                (int)req->name.len, (const char *)req->name.data, slots - left, slots);
+    else
+        why_set(&why, ERR_NOT_FOUND, "there is no job '%.*s'; the records of old ones expire", (int)req->name.len,
+                (const char *)req->name.data);
     reply_problem(req, ERR_NOT_FOUND, &why);
     return true;
 }
