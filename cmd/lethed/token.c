@@ -4,7 +4,9 @@
  *   lethed token --name backoffice --roles read,delete@2/room- --file /etc/lethe/tokens
  *
  * With --file, adds the line to the file and prints the token. Otherwise prints the line on standard
- * output and the token on standard error. --stdin reads an existing token. */
+ * output and the token on standard error. --stdin reads an existing token.
+ *
+ * A name that the file already has gets a further secret. --revoke-old ends such a rotation. */
 #include "http/request/tokens.h"
 #include "lethed.h"
 #include "sys/file.h"
@@ -13,7 +15,7 @@
 
 struct token_options {
     const char *name, *roles, *file;
-    bool from_stdin;
+    bool from_stdin, revokes_old;
 };
 
 /* Parses the command line. The result and *ret_code are those of subcommand_parse. */
@@ -21,16 +23,18 @@ static bool parse(int argc, char **argv, struct token_options *options, int *ret
 {
     /* clang-format off */
     const struct flag flags[] = {
-        FLAG("name", 0, TEXT, &options->name, "NAME", "name of the token in logs"),
+        FLAG("name", 0, TEXT, &options->name, "NAME", "name of the token, which owns its consumers and jobs"),
         FLAG("roles", 0, TEXT, &options->roles, "ROLES", "read, write, delete, admin or metrics. ROLE@TYPE/PREFIX: only channels of this type whose id begins with PREFIX"),
         FLAG("file", 0, TEXT, &options->file, "FILE", "add the line to this file instead of printing it"),
         FLAG("stdin", 0, SWITCH, &options->from_stdin, NULL, "read the token from standard input instead of creating one"),
+        FLAG("revoke-old", 0, SWITCH, &options->revokes_old, NULL, "remove all secrets of NAME from FILE, except the one that was added last"),
     };
     /* clang-format on */
     const struct subcommand command = {
-        "usage: lethed token --name NAME --roles ROLE[@TYPE/PREFIX],... [--file FILE] [--stdin]\n\n"
-        "Creates an access token and its line for auth.tokens_file. The token is shown only "
-        "once.\n",
+        "usage: lethed token --name NAME --roles ROLE[@TYPE/PREFIX],... [--file FILE] [--stdin]\n"
+        "       lethed token --name NAME --file FILE --revoke-old\n\n"
+        "Creates an access token and its line for auth.tokens_file. The token is shown only once.\n"
+        "To rotate a token, create another one with the same name and roles. Later, revoke the old one.\n",
         flags, ARRAY_LEN(flags), NULL};
     return subcommand_parse(&command, argc, argv, ret_code);
 }
@@ -64,37 +68,68 @@ static enum err add_line(const char *path, struct bytes line, struct why *why)
     return err;
 }
 
+static enum err create(const struct token_options *options, struct why *why)
+{
+    struct buf line = BUF_INIT;
+    char token[TOKEN_MAX_BYTES + 2] = "";
+    enum err err = OK;
+    if (options->from_stdin) {
+        err = read_token(token, sizeof(token), why);
+        if (err == OK)
+            err = token_make_line(options->name, options->roles, bytes_of_string(token), &line, why);
+    } else {
+        err = token_make(options->name, options->roles, token, &line, why);
+    }
+
+    if (err == OK && options->file != NULL)
+        err = add_line(options->file, buf_bytes(&line), why);
+    if (err == OK && options->file == NULL && fwrite(line.data, 1, line.len, stdout) != line.len)
+        err = why_set(why, ERR_IO, "cannot write to standard output");
+    buf_done(&line);
+
+    if (err == OK && !options->from_stdin)
+        fprintf(options->file != NULL ? stdout : stderr, "%s\n", token);
+    if (err == OK && fflush(stdout) != 0)
+        err = why_set(why, ERR_IO, "cannot write to standard output");
+    return err;
+}
+
+static enum err revoke_old(const char *path, const char *name, struct why *why)
+{
+    struct buf text = BUF_INIT, kept = BUF_INIT;
+    enum err err = file_read(path, TOKENS_FILE_MAX_BYTES, &text, why);
+    if (err == OK)
+        err = tokens_drop_old_secrets(path, buf_bytes(&text), name, &kept, why);
+
+    /* Whoever wants to revoke a leaked secret must learn that it is still valid. */
+    if (err == OK && kept.len == text.len)
+        err = why_set(why, ERR_BAD_PARAMETER,
+                      "'%s' has only one secret, which stays valid: add a new one first, or remove its line", name);
+    if (err == OK)
+        err = file_write_atomic(path, buf_bytes(&kept), 0600, why);
+
+    buf_done(&kept);
+    buf_done(&text);
+    return err;
+}
+
 int lethed_token(int argc, char **argv)
 {
     struct token_options options = {0};
-    struct buf line = BUF_INIT;
-    struct why why = {0};
-    char token[TOKEN_MAX_BYTES + 2] = "";
     int code = LETHED_OK;
     if (!parse(argc, argv, &options, &code))
         return code;
-    if (options.name == NULL || options.roles == NULL)
+    if (options.revokes_old && (options.name == NULL || options.file == NULL))
+        return subcommand_refuse(argv[0], "--revoke-old needs --name and --file; see --help");
+    if (options.revokes_old && (options.roles != NULL || options.from_stdin))
+        return subcommand_refuse(argv[0], "--revoke-old creates no token, so it takes neither --roles nor --stdin");
+    if (!options.revokes_old && (options.name == NULL || options.roles == NULL))
         return subcommand_refuse(argv[0], "--name and --roles are required; see --help");
-    enum err err = OK;
-    if (options.from_stdin) {
-        err = read_token(token, sizeof(token), &why);
-        if (err == OK)
-            err = token_make_line(options.name, options.roles, bytes_of_string(token), &line, &why);
-    } else {
-        err = token_make(options.name, options.roles, token, &line, &why);
-    }
-    if (err == OK && options.file != NULL)
-        err = add_line(options.file, buf_bytes(&line), &why);
-    if (err == OK && options.file == NULL && fwrite(line.data, 1, line.len, stdout) != line.len)
-        err = why_set(&why, ERR_IO, "cannot write to standard output");
-    if (err != OK)
-        fprintf(stderr, "lethed token: %s\n", why.text);
-    else if (!options.from_stdin)
-        fprintf(options.file != NULL ? stdout : stderr, "%s\n", token);
-    if (err == OK && fflush(stdout) != 0)
-        err = ERR_IO;
-    buf_done(&line);
+
+    struct why why = {0};
+    enum err err = options.revokes_old ? revoke_old(options.file, options.name, &why) : create(&options, &why);
     if (err == OK)
         return LETHED_OK;
+    fprintf(stderr, "lethed token: %s\n", why.text);
     return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

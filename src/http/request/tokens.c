@@ -80,7 +80,7 @@ struct bytes token_of_header(const char *header)
 static enum err refuse(const struct token_line *line, const char *format, ...) PRINTF_LIKE(2, 3);
 static enum err refuse(const struct token_line *line, const char *format, ...)
 {
-    char text[160];
+    char text[200];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
@@ -231,6 +231,52 @@ static enum err parse_hash(struct token_line *line, struct bytes text, struct to
     return OK;
 }
 
+static bool has_grant(const struct token *token, const struct token_grant *wanted)
+{
+    for (uint32_t i = 0; i < token->grants_count; i++) {
+        const struct token_grant *grant = &token->grants[i];
+        if (grant->role == wanted->role && grant->is_limited == wanted->is_limited && grant->type == wanted->type &&
+            bytes_is_equal(grant->prefix, wanted->prefix))
+            return true;
+    }
+    return false;
+}
+
+/* Returns a grant of token that `other` does not have, or NULL. */
+static const struct token_grant *find_extra_grant(const struct token *token, const struct token *other)
+{
+    for (uint32_t i = 0; i < token->grants_count; i++)
+        if (!has_grant(other, &token->grants[i]))
+            return &token->grants[i];
+    return NULL;
+}
+
+/* Returns the token of the last line with this name, or NULL. */
+static const struct token *find_newest(const struct tokens *tokens, const char *name)
+{
+    for (uint32_t i = tokens->count; i > 0; i--)
+        if (strcmp(tokens->items[i - 1].name, name) == 0)
+            return &tokens->items[i - 1];
+    return NULL;
+}
+
+/* All secrets of a name share its consumers and jobs. With other roles, one of them could see what it may not read, or
+ * be locked out of its work. The order of the roles does not matter. */
+static enum err check_same_grants(const struct tokens *tokens, const struct token_line *line, const struct token *token)
+{
+    const struct token *earlier = find_newest(tokens, token->name);
+    if (earlier == NULL)
+        return OK;
+
+    const struct token_grant *differing = find_extra_grant(token, earlier);
+    if (differing == NULL)
+        differing = find_extra_grant(earlier, token);
+    if (differing == NULL)
+        return OK;
+    return refuse(line, "'%s' differs from line %u in the role '%s': all secrets of a name need the same roles",
+                  token->name, earlier->line, token_role_name(differing->role));
+}
+
 static enum err add_token(struct tokens *tokens, struct token_line *line, struct bytes name)
 {
     if (tokens->count == TOKENS_MAX)
@@ -238,19 +284,22 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     if (!is_name(name))
         return refuse(line, "the name must have 1 to %d letters, digits or characters of .-_@+", TOKEN_NAME_MAX_BYTES);
     struct token *token = &tokens->items[tokens->count];
-    *token = (struct token){.name = arena_string(&tokens->arena, name)};
+    *token = (struct token){.name = arena_string(&tokens->arena, name), .line = line->number};
     enum err err = parse_roles(line, take_word(line), token);
     if (err == OK)
         err = parse_hash(line, take_word(line), token);
     if (err == OK && take_word(line).len > 0)
         err = refuse(line, "unexpected text after the hash");
+    if (err == OK)
+        err = check_same_grants(tokens, line, token);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < tokens->count; i++) {
-        if (strcmp(tokens->items[i].name, token->name) == 0)
-            return refuse(line, "the name '%s' is used twice", token->name);
-        if (memcmp(tokens->items[i].hash, token->hash, sizeof(token->hash)) == 0)
-            return refuse(line, "'%s' and '%s' have the same token", tokens->items[i].name, token->name);
+        const struct token *earlier = &tokens->items[i];
+        if (memcmp(earlier->hash, token->hash, sizeof(token->hash)) == 0)
+            return refuse(line, "'%s' has the same secret as '%s' in line %u", token->name, earlier->name,
+                          earlier->line);
     }
     tokens->count++;
     return OK;
@@ -384,4 +433,31 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
     if (err == OK)
         memcpy(ret_token, token, (size_t)len + 1);
     return err;
+}
+
+/* ---- revoking secrets ------------------------------------------------------------------------ */
+enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char *name, struct buf *kept,
+                                 struct why *why)
+{
+    struct tokens *tokens = NULL;
+    enum err err = tokens_parse(path, text, &tokens, why);
+    if (err != OK)
+        return err;
+    const struct token *newest = find_newest(tokens, name);
+    unsigned newest_line = newest == NULL ? 0 : newest->line;
+    tokens_free(tokens);
+    if (newest_line == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "%s has no token with the name '%s'", path, name);
+
+    /* Copy the other lines as they are, with their comments. */
+    for (unsigned number = 1; text.len > 0; number++) {
+        const uint8_t *end = memchr(text.data, '\n', text.len);
+        size_t len = end == NULL ? text.len : (size_t)(end - text.data) + 1;
+        struct token_line line = {.rest = bytes_of(text.data, len)};
+        bool is_old = number < newest_line && bytes_is_equal(take_word(&line), bytes_of_string(name));
+        if (!is_old)
+            buf_append(kept, text.data, len);
+        text = bytes_of(text.data + len, text.len - len);
+    }
+    return OK;
 }

@@ -5,8 +5,12 @@
  *     backoffice read,delete@2/room-                sha256:9f86d081884c7d659a2feaa0c55ad015...
  *
  * A role alone covers all channels. After an '@' it is limited to the channels that begin with
- * "type/id", percent-encoded where necessary. A set of tokens never changes after it is loaded.
- * Thread: any. */
+ * "type/id", percent-encoded where necessary.
+ *
+ * Consumers and jobs belong to the name of a token. So that a token can be rotated, its name may have several lines,
+ * one for each secret. They must have the same roles.
+ *
+ * A set of tokens never changes after it is loaded. Thread: any. */
 #ifndef HTTP_TOKENS_H
 #define HTTP_TOKENS_H
 
@@ -49,6 +53,7 @@ struct token {
     const struct token_grant *grants;
     uint32_t grants_count;
     uint8_t hash[TOKEN_HASH_BYTES];
+    unsigned line; /* its number in the file, from 1 on */
 };
 
 struct tokens;
@@ -83,5 +88,11 @@ MUST_USE enum err token_make(const char *name, const char *roles, char ret_token
  * Errors: ERR_BAD_PARAMETER the name or the roles are invalid, or the token is too short or has invalid characters */
 MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
                                   struct why *why);
+/* Appends the text of a file to `kept`, without the lines of this name that come before its last one. path is only used
+ * in errors.
+ * Errors: ERR_BAD_CONFIG     as tokens_parse
+ *         ERR_BAD_PARAMETER  no token has this name */
+MUST_USE enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char *name, struct buf *kept,
+                                          struct why *why);
 
 #endif

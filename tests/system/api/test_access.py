@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import time
 
-from tests.lib import LETHE_BENCH, LETHECTL, LETHED, Daemon, background, check, equal, wait_job, wait_until
+from tests.lib import LETHE_BENCH, LETHECTL, LETHED, Daemon, background, check, equal, run, wait_job, wait_until
 
 from .lib import MAKE_CERTS, Client, raw
 
@@ -215,6 +215,52 @@ def test_reload(_daemon):
         it.daemon.reload("has no tokens")
         it.ask("new", "GET", "/v1/cluster", expect=200)
         it.ask(None, "GET", "/v1/cluster", expect=401)
+
+
+def revoke_old(name, file):
+    """Returns (exit code, standard output, standard error)."""
+    return run([LETHED, "token", "--name", name, "--file", file, "--revoke-old"], may_fail=True)
+
+
+def open_tail(daemon, token):
+    """Returns the stream after its status line."""
+    with socket.create_connection(("127.0.0.1", daemon.port), 60) as link:
+        link.sendall(
+            "GET /v1/channels/2/room-tail/messages:tail HTTP/1.1\r\nHost: localhost\r\n"
+            f"Authorization: Bearer {token}\r\nConnection: close\r\n\r\n".encode()
+        )
+        stream = link.makefile("rb")
+    check(stream.readline().startswith(b"HTTP/1.1 200"), "the tail has not begun")
+    return stream
+
+
+def test_rotation(_daemon):
+    """A new secret has the consumers and the jobs of its name. Revoking the old one ends only the streams of that."""
+    rooms = {"channel_type": 2, "channel_prefix": "room-"}
+    erasure = {**rooms, "from_uid": "ann", "erase": True, "salt": "0123456789abcdef" * 2}
+    with Guarded("--cluster-slot-count", "4") as it:
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi", "from_uid": "ann"}, 201)
+        job = it.ask("part", "POST", "/v1/messages:delete", erasure, 202).json["id"]
+        it.ask("part", "GET", f"/v1/jobs/{job}/certificate?wait=45s", expect=200)
+        cursor = it.ask("part", "PUT", "/v1/consumers/search", rooms, 200).json["cursor"]
+
+        code, _, err = revoke_old("part", it.file)
+        check(code == 2 and "only one secret, which stays valid" in err, code, err)
+        it.tokens["new"] = make_token("part", ROLES["part"], it.file)
+        it.daemon.reload("reloaded the tokens count=4")
+
+        with open_tail(it.daemon, it.tokens["part"]) as old_tail, open_tail(it.daemon, it.tokens["new"]) as new_tail:
+            equal(revoke_old("part", it.file)[0], 0)
+            it.daemon.reload("reloaded the tokens count=3")
+            it.ask("part", "GET", f"/v1/jobs/{job}", expect=401)
+            it.ask("app", "POST", "/v1/channels/2/room-tail/messages", {"payload": "afterwards"}, 201)
+            check(b"afterwards" not in old_tail.read(), "the old secret has got a message")
+            check(any(b"afterwards" in line for line in new_tail), "the tail of the new secret has ended")
+
+        it.ask("new", "PUT", "/v1/consumers/search", {**rooms, "cursor": cursor}, 200)
+        it.ask("new", "GET", f"/v1/jobs/{job}/certificate?wait=45s", expect=200)
+        equal(it.ask("new", "POST", "/v1/messages:delete", erasure).json["id"], job)
+        equal([one["id"] for one in it.ask("new", "GET", "/v1/jobs", expect=200).json["jobs"]], [job])
 
 
 def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
@@ -530,7 +576,7 @@ def test_invalid_files(_daemon):
         check("unknown role" in make_token("a", "root", file, expect=2))
         check(not os.path.exists(file), "a refused token left a file")
         make_token("a", "read", file)
-        check("is used twice" in make_token("a", "write", file, expect=2))
+        check("differs from line 1 in the role 'write'" in make_token("a", "write", file, expect=2))
         with open(file, "a", encoding="utf-8") as out:
             out.write("b\n")
         data = ["--data-dir", os.path.join(folder, "data")]

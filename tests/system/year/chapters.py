@@ -20,7 +20,7 @@ def token_guide(tenant):
     """tokens.md, with the names and the roles of this team."""
     number = tenant.token_number
     names = {"app-1": f"{tenant.name}-{number}", "app-2": f"{tenant.name}-{number + 1}"}
-    return names | {GUIDE_TOKENS: tenant.roles()}
+    return names | {"--name app ": f"--name {tenant.name} ", GUIDE_TOKENS: tenant.roles()}
 
 
 def wait_for_token(site, token, status):
@@ -86,7 +86,9 @@ def rotate_secrets(life):
         tenant.do_erase_user()
         tenant.token_number += 1
         tenant.connect()
-        take_over_from_old_token(life, tenant)
+
+        # A rotated token keeps its consumer and its jobs: the new secret confirms, and gets the certificate.
+        tenant.settle()
 
         with life.day("new certificates"):
             step(2)
@@ -100,26 +102,6 @@ def rotate_secrets(life):
 def is_renewed(site):
     presented = (ssl.get_server_certificate(("127.0.0.1", node.port)) for node in site.nodes)
     return all(text in site.text_of("certs", f"node-{node.name}.crt") for node, text in zip(site.nodes, presented))
-
-
-def take_over_from_old_token(life, tenant):
-    """Where the new token is locked out, the application goes back to the old one for the rest of its work."""
-    is_locked_out = True
-    with life.known_fault("a rotated token keeps its consumer and its jobs"):
-        tenant.update_index()
-        tenant.fetch_certificates()
-        is_locked_out = False
-
-    if is_locked_out:
-        tenant.token_number -= 1
-        tenant.connect()
-        tenant.settle()
-        if tenant.hold:
-            tenant.lift_hold()
-            tenant.settle()
-        tenant.app("remove_consumer", tenant.consumer)
-        tenant.token_number += 1
-        tenant.connect()
 
 
 def lose_a_volume(life):

@@ -8,6 +8,7 @@
 
 #define HASH_A "sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08" /* test */
 #define HASH_B "sha256:60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752" /* test2 */
+#define HASH_C "sha256:fd61a03af4f77d870fc21e05e7e80678095c92d808cfb3b5c279ee04c74aca13" /* test3 */
 #define HASH_EMPTY "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 static enum err parse(const char *text, struct tokens **ret_tokens, struct why *why)
@@ -72,8 +73,13 @@ START_TEST(errors_name_the_line)
         {"ops read@2/%zz " HASH_A "\n", "two hexadecimal digits"},
         {"ops read " HASH_A " more\n", "text after the hash"},
         {"o\"ps read " HASH_A "\n", "the name must have"},
-        {"a read " HASH_A "\nb read " HASH_A "\n", "tokens:2: 'a' and 'b' have the same token"},
-        {"a read " HASH_A "\na read " HASH_B "\n", "tokens:2: the name 'a' is used twice"},
+        {"a read " HASH_A "\nb read " HASH_A "\n", "tokens:2: 'b' has the same secret as 'a' in line 1"},
+        {"a read " HASH_A "\na read " HASH_A "\n", "tokens:2: 'a' has the same secret as 'a' in line 1"},
+        {"a read " HASH_A "\n\na read,write " HASH_B, "tokens:3: 'a' differs from line 1 in the role 'write'"},
+        {"a read,write " HASH_A "\na read " HASH_B, "tokens:2: 'a' differs from line 1 in the role 'write'"},
+        {"a read@0/ " HASH_A "\na read " HASH_B, "differs from line 1 in the role 'read'"},
+        {"a read@2/x " HASH_A "\na read@3/x " HASH_B, "differs from line 1 in the role 'read'"},
+        {"a read@2/x " HASH_A "\na read@2/xy " HASH_B, "differs from line 1 in the role 'read'"},
         {"a read sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a0x\n", "only hexadecimal digits"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
@@ -129,7 +135,40 @@ START_TEST(creates_tokens)
 }
 END_TEST
 
+START_TEST(a_name_has_several_secrets)
+{
+    struct tokens *tokens = NULL;
+    struct why why = {0};
+    enum err err = parse("app read@2/a-,write " HASH_A "\napp write,read@2/a%2D " HASH_B, &tokens, &why);
+    ck_assert_msg(err == OK, "%s", why.text);
+
+    static const char *const secrets[] = {"test", "test2"};
+    for (size_t i = 0; i < ARRAY_LEN(secrets); i++) {
+        uint8_t hash[TOKEN_HASH_BYTES];
+        token_hash(bytes_of_string(secrets[i]), hash);
+        ck_assert_str_eq(tokens_find(tokens, hash)->name, "app");
+    }
+    tokens_free(tokens);
+}
+END_TEST
+
+START_TEST(only_the_old_secrets_of_a_name_are_dropped)
+{
+    struct bytes text = bytes_of_string("# app\n"
+                                        "  app read " HASH_A " # old\n"
+                                        "app-2 read " HASH_C "\r\n\n"
+                                        "app read " HASH_B);
+    struct buf kept = BUF_INIT;
+    ck_assert_int_eq(tokens_drop_old_secrets("tokens", text, "app", &kept, NULL), OK);
+    ck_assert_str_eq(buf_string(&kept), "# app\napp-2 read " HASH_C "\r\n\napp read " HASH_B);
+
+    ck_assert_int_eq(tokens_drop_old_secrets("tokens", text, "ap", &kept, NULL), ERR_BAD_PARAMETER);
+    buf_done(&kept);
+}
+END_TEST
+
 Suite *suite_tokens(void)
 {
-    return UNIT_SUITE("tokens", 10, reads_tokens, errors_name_the_line, limits_the_number_of_tokens, creates_tokens);
+    return UNIT_SUITE("tokens", 10, reads_tokens, errors_name_the_line, limits_the_number_of_tokens, creates_tokens,
+                      a_name_has_several_secrets, only_the_old_secrets_of_a_name_are_dropped);
 }
