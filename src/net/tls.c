@@ -130,15 +130,57 @@ static void set_rules(SSL_CTX *context)
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 }
 
-/* Accepts expired revocation lists, and authorities without a list. All other errors stay errors. */
+/* Whether the list says that it was signed with the key of this authority. */
+static bool names_key_of(const X509_CRL *list, X509 *authority)
+{
+    AUTHORITY_KEYID *named = X509_CRL_get_ext_d2i(list, NID_authority_key_identifier, NULL, NULL);
+    const ASN1_OCTET_STRING *own = X509_get0_subject_key_id(authority);
+    bool ret = named != NULL && named->keyid != NULL && own != NULL && ASN1_OCTET_STRING_cmp(named->keyid, own) == 0;
+    AUTHORITY_KEYID_free(named);
+    return ret;
+}
+
+/* Returns what one list says about a certificate of this authority: X509_V_OK or a fault. The dates of the list do not
+ * matter, because a revocation does not end. */
+static int judge_by_list(X509_CRL *list, X509 *certificate, X509 *authority)
+{
+    /* A list that the authority has not signed is damaged, or belongs to another authority with the same name. */
+    (void)ERR_set_mark();
+    bool is_signed = X509_CRL_verify(list, X509_get0_pubkey(authority)) == 1;
+    (void)ERR_pop_to_mark();
+    if (!is_signed)
+        return names_key_of(list, authority) ? X509_V_ERR_CRL_SIGNATURE_FAILURE : X509_V_OK;
+
+    X509_REVOKED *entry = NULL;
+    return X509_CRL_get0_by_cert(list, &entry, certificate) == 1 ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
+}
+
+/* Judges the first certificate of a verified chain by all revocation lists in the store of `check`. OpenSSL's own check
+ * selects a single list, by the name of the authority. While an authority is replaced by one with the same name, that can
+ * be the list of the other one. */
+static int judge_by_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
+{
+    X509 *certificate = sk_X509_value(chain, 0);
+    X509 *authority = sk_X509_num(chain) > 1 ? sk_X509_value(chain, 1) : certificate;
+    STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(check, X509_get_issuer_name(certificate));
+
+    int fault = X509_V_OK;
+    for (int i = 0; i < sk_X509_CRL_num(lists) && fault == X509_V_OK; i++)
+        fault = judge_by_list(sk_X509_CRL_value(lists, i), certificate, authority);
+    sk_X509_CRL_pop_free(lists, X509_CRL_free);
+    return fault;
+}
+
+/* OpenSSL calls this for each certificate of a chain, and last for that of the node, which has the depth 0. */
 static int on_verify(int is_good, X509_STORE_CTX *check)
 {
-    int fault = X509_STORE_CTX_get_error(check);
-    if (!is_good && (fault == X509_V_ERR_CRL_HAS_EXPIRED || fault == X509_V_ERR_UNABLE_TO_GET_CRL)) {
-        X509_STORE_CTX_set_error(check, X509_V_OK);
-        return 1;
-    }
-    return is_good;
+    if (!is_good || X509_STORE_CTX_get_error_depth(check) != 0)
+        return is_good;
+
+    int fault = judge_by_lists(check, X509_STORE_CTX_get0_chain(check));
+    if (fault != X509_V_OK)
+        X509_STORE_CTX_set_error(check, fault);
+    return fault == X509_V_OK;
 }
 
 static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct why *why)
@@ -149,7 +191,6 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
     if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
         return refuse(why, tls->revoked, "not a certificate revocation list");
-    (void)X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
     X509_STORE_set_verify_cb(store, on_verify);
     return OK;
 }
@@ -281,18 +322,18 @@ enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *
 
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why)
 {
-    X509 *certificate = SSL_get0_peer_certificate(session);
-    if (tls->revoked == NULL || certificate == NULL)
+    /* Use the chain of the handshake: by now the certificate may have expired, or its authority may be gone. */
+    STACK_OF(X509) *chain = SSL_get0_verified_chain(session);
+    if (tls->revoked == NULL || sk_X509_num(chain) < 1)
         return false;
+
     mutex_lock(&tls->lock);
     X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
     (void)X509_STORE_up_ref(store);
     mutex_unlock(&tls->lock);
     X509_STORE_CTX *check = X509_STORE_CTX_new();
-    bool is_ready =
-        check != NULL && X509_STORE_CTX_init(check, store, certificate, SSL_get_peer_cert_chain(session)) == 1;
-    bool is_revoked =
-        is_ready && X509_verify_cert(check) != 1 && X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_REVOKED;
+    bool is_ready = check != NULL && X509_STORE_CTX_init(check, store, NULL, NULL) == 1;
+    bool is_revoked = is_ready && judge_by_lists(check, chain) == X509_V_ERR_CERT_REVOKED;
     X509_STORE_CTX_free(check);
     X509_STORE_free(store);
     ERR_clear_error();

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "net/tls.h"
 #include "rig.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -264,6 +265,87 @@ START_TEST(revoked_certificates_are_disconnected)
 }
 END_TEST
 
+/* A link outlasts the authority of its certificates, but not their revocation. */
+START_TEST(a_revocation_closes_links_of_a_removed_authority)
+{
+    static struct rig rigs[2];
+    static char revoked[300];
+    struct why why = {0};
+    for (int i = 0; i < 2; i++)
+        rig_init(&rigs[i], (node_id)i + 1);
+    snprintf(revoked, sizeof(revoked), "%s/revoked.crl", rig_certificates());
+    run("scripts/make-certs --revoke %s >/dev/null", rig_certificates()); /* an empty list */
+    rigs[0].tls.revoked = revoked;
+    for (int i = 0; i < 2; i++)
+        rig_start(&rigs[i]);
+    rig_join(rigs, 2);
+    rig_wait_up(&rigs[0], 2, true);
+
+    run("d=%s && scripts/make-certs --revoke $d 2 >/dev/null && rm $d/ca.* && "
+        "scripts/make-certs $d test-cluster 1 >/dev/null",
+        rig_certificates());
+    ck_assert_int_eq(net_reload(rigs[0].net, &why), OK);
+    rig_wait_up(&rigs[0], 2, false);
+    rig_stop_all(rigs, 2);
+}
+END_TEST
+
+/* Opens the certificate DIR/AUTHORITY/node-NODE.crt, with DIR/trusted and DIR/lists. Returns "valid", or the reason. */
+static const char *verdict_on(const char *dir, const char *authority, const char *node, struct why *why)
+{
+    char trusted[300], lists[300], certificate[300], key[300];
+    snprintf(trusted, sizeof(trusted), "%s/trusted", dir);
+    snprintf(lists, sizeof(lists), "%s/lists", dir);
+    snprintf(certificate, sizeof(certificate), "%s/%s/node-%s.crt", dir, authority, node);
+    snprintf(key, sizeof(key), "%s/%s/node-%s.key", dir, authority, node);
+
+    struct net_tls *tls = NULL;
+    enum err err = net_tls_open(&(struct net_tls_files){trusted, certificate, key, lists}, "c", node, &tls, why);
+    net_tls_close(tls);
+    return err == OK ? "valid" : strrchr(why->text, ':') + 2;
+}
+
+/* Two authorities have the same name, as those that an operator makes with one command. Each has revoked another
+ * node. */
+START_TEST(a_list_applies_to_the_authority_that_signed_it)
+{
+    char *dir = unit_temp_dir();
+    struct why why = {0};
+    static const char *const authorities[] = {"old", "new"};
+    for (int i = 0; i < 2; i++) {
+        run("d=%s/%s && mkdir $d && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ca "
+            "-keyout $d/ca.key -out $d/ca.crt 2>/dev/null && scripts/make-certs $d c 1 2 >/dev/null && "
+            "scripts/make-certs --revoke $d %d >/dev/null",
+            dir, authorities[i], i + 1);
+    }
+
+    run("cd %s && cat old/ca.crt new/ca.crt >trusted && cat old/revoked.crl new/revoked.crl >lists", dir);
+    ck_assert_str_eq(verdict_on(dir, "old", "1", &why), "certificate revoked");
+    ck_assert_str_eq(verdict_on(dir, "old", "2", &why), "valid");
+    ck_assert_str_eq(verdict_on(dir, "new", "1", &why), "valid");
+    ck_assert_str_eq(verdict_on(dir, "new", "2", &why), "certificate revoked");
+
+    /* The old list may stay, also when its authority is gone. */
+    run("cd %s && cp old/revoked.crl lists", dir);
+    ck_assert_str_eq(verdict_on(dir, "new", "1", &why), "valid");
+    run("cd %s && cp new/ca.crt trusted", dir);
+    ck_assert_str_eq(verdict_on(dir, "new", "1", &why), "valid");
+    free(dir);
+}
+END_TEST
+
+START_TEST(a_damaged_list_is_refused)
+{
+    char *dir = unit_temp_dir();
+    struct why why = {0};
+    run("d=%s/a && scripts/make-certs $d c 1 >/dev/null && scripts/make-certs --revoke $d >/dev/null", dir);
+    run("cd %s && cp a/ca.crt trusted && openssl crl -in a/revoked.crl -badsig -out lists", dir);
+
+    ck_assert_str_eq(verdict_on(dir, "a", "1", &why), "CRL signature failure");
+    free(dir);
+}
+END_TEST
+
 START_TEST(start_reports_invalid_options)
 {
     static const struct {
@@ -302,9 +384,16 @@ END_TEST
 
 Suite *suite_tls(void)
 {
-    const TTest *const tests[] = {nodes_connect_with_certificates,       strangers_are_refused,
-                                  a_certificate_is_valid_for_one_node,   the_connecting_side_checks_the_certificate,
-                                  a_slow_tls_handshake_times_out,        certificates_can_be_reloaded,
-                                  revoked_certificates_are_disconnected, start_reports_invalid_options};
+    const TTest *const tests[] = {nodes_connect_with_certificates,
+                                  strangers_are_refused,
+                                  a_certificate_is_valid_for_one_node,
+                                  the_connecting_side_checks_the_certificate,
+                                  a_slow_tls_handshake_times_out,
+                                  certificates_can_be_reloaded,
+                                  revoked_certificates_are_disconnected,
+                                  start_reports_invalid_options,
+                                  a_list_applies_to_the_authority_that_signed_it,
+                                  a_damaged_list_is_refused,
+                                  a_revocation_closes_links_of_a_removed_authority};
     return unit_suite_with("tls", 60, rig_use_tls, tests, sizeof(tests) / sizeof(tests[0]));
 }
