@@ -6997,7 +6997,9 @@ components:
     maintenance:
       name: maintenance
       in: query
-      description: Returns 412 if stopping this node would cost a slot its majority. Ignores the check replicas.
+      description: >-
+        Returns 409 if this node could not start again with its present configuration, tokens and certificates, and 412 if
+        stopping it would cost a slot its majority. Ignores the check replicas. The reply can take a second.
       schema:
         type: boolean
   headers:

@@ -6,6 +6,7 @@
 #include "lethed.h"
 #include "node/node.h"
 #include "reload.h"
+#include "restart.h"
 #include "setup.h"
 #include "sys/crash.h"
 #include "sys/failpoint.h"
@@ -60,7 +61,7 @@ static int answer(const struct config *config, enum config_action action)
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
-    if (action == CONFIG_CHECK && setup_check_files(config, &why) != OK) {
+    if (action == CONFIG_CHECK && setup_check_files(config, SETUP_ALLOW_EXPIRED, &why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_CONFIG;
     }
@@ -127,6 +128,7 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
         if (event == SIGNAL_STOP)
             return;
         log_report_repeats(false);
+        restart_check_if_asked(running);
         if (event != SIGNAL_RELOAD) {
             reload_changed_files(running);
             continue;
@@ -218,7 +220,7 @@ static int run(int argc, char **argv, struct config *config)
     enum err err = signal_open(&signals, &why);
     if (err == OK && log_start_writer() != OK)
         err = why_set(&why, ERR_IO, "cannot start the thread of the log");
-    if (err == OK && setup_check_files(config, &why) != OK)
+    if (err == OK && setup_check_files(config, SETUP_ALLOW_EXPIRED, &why) != OK)
         err = ERR_BAD_CONFIG; /* report bad files before the data directory is opened */
     if (err == OK)
         err = start_node(&running, members, &why);

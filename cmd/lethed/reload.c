@@ -165,7 +165,7 @@ void reload_changed_files(struct running *running)
  * reload. */
 static enum err take_files(struct running *running, struct why *why)
 {
-    enum err err = setup_check_files(running->config, why);
+    enum err err = setup_check_files(running->config, SETUP_ALLOW_EXPIRED, why);
     if (err == OK)
         err = take_set(running, FILES_CLUSTER_TLS, why);
     if (err == OK)

@@ -8,6 +8,7 @@
 #include "http/request/tokens.h"
 #include "net/tls.h"
 #include "store/store.h"
+#include "sys/clock.h"
 #include "sys/log.h"
 
 #include <stdio.h>
@@ -104,40 +105,50 @@ struct http_options setup_http(const struct config *config)
     return options;
 }
 
-static enum err check_cluster_tls(const struct config *config, struct why *why)
+static enum err check_tokens(const struct config *config, struct why *why)
+{
+    struct tokens *tokens = NULL;
+    enum err err = tokens_load(config->tokens_file, &tokens, why);
+    tokens_free(tokens);
+    if (err != OK)
+        why_wrap(why, "'auth.tokens_file'");
+    return err;
+}
+
+static enum err check_cluster_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
     const struct net_tls_files files = {config->cluster_tls_authority, config->cluster_tls_certificate,
                                         config->cluster_tls_key, config->cluster_tls_revoked};
     struct net_tls *tls = NULL;
     enum err err = net_tls_open(&files, config->cluster_id, config->name, &tls, why);
+    if (err == OK && expired == SETUP_REFUSE_EXPIRED && net_tls_has_expired(tls))
+        err = why_set(why, ERR_BAD_CONFIG, "%s or its authority has expired", files.certificate);
     net_tls_close(tls);
     if (err != OK)
         why_wrap(why, "'cluster.tls'");
     return err;
 }
 
-enum err setup_check_files(const struct config *config, struct why *why)
+static enum err check_http_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
-    struct tokens *tokens = NULL;
     struct tls *tls = NULL;
-    if (config->tokens_file[0] != '\0') {
-        enum err err = tokens_load(config->tokens_file, &tokens, why);
-        tokens_free(tokens);
-        if (err != OK) {
-            why_wrap(why, "'auth.tokens_file'");
-            return err;
-        }
-    }
-    if (config->members_count > 0 && config->cluster_tls_certificate[0] != '\0') {
-        enum err err = check_cluster_tls(config, why);
-        if (err != OK)
-            return err;
-    }
-    if (config->tls_certificate[0] == '\0')
-        return OK;
     enum err err = tls_open(config->tls_certificate, config->tls_key, &tls, why);
+    if (err == OK && expired == SETUP_REFUSE_EXPIRED && tls_expiry_s(tls) < clock_wall_ms() / 1000)
+        err = why_set(why, ERR_BAD_CONFIG, "%s has expired", config->tls_certificate);
     tls_close(tls);
     if (err != OK)
         why_wrap(why, "'http.tls'");
+    return err;
+}
+
+enum err setup_check_files(const struct config *config, enum setup_expired expired, struct why *why)
+{
+    enum err err = OK;
+    if (config->tokens_file[0] != '\0')
+        err = check_tokens(config, why);
+    if (err == OK && config->members_count > 0 && config->cluster_tls_certificate[0] != '\0')
+        err = check_cluster_tls(config, expired, why);
+    if (err == OK && config->tls_certificate[0] != '\0')
+        err = check_http_tls(config, expired, why);
     return err;
 }

@@ -17,8 +17,12 @@ bool setup_take_cluster(struct config *config);
 /* The returned options borrow the strings of config, and the array members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 struct http_options setup_http(const struct config *config);
+
+/* A node starts with an expired certificate, but its peers or its clients then refuse it. */
+enum setup_expired { SETUP_ALLOW_EXPIRED, SETUP_REFUSE_EXPIRED };
+
 /* Checks the tokens file and the certificates.
  * Errors: as tokens_load, tls_open and net_tls_open; why names the option and the file */
-MUST_USE enum err setup_check_files(const struct config *config, struct why *why);
+MUST_USE enum err setup_check_files(const struct config *config, enum setup_expired expired, struct why *why);
 
 #endif

@@ -54,6 +54,10 @@ void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
  * previous values are no longer used. */
 void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count);
+/* /readyz?maintenance=1 waits until the caller has checked that this node could start again. The first function returns
+ * whether a request waits for that. If so, check it, and give the result to the second; result->err is OK if it could. */
+bool http_begin_restart_check(struct http *http);
+void http_end_restart_check(struct http *http, const struct why *result);
 /* Returns the address in use, like "127.0.0.1:5001". Valid as long as http. */
 const char *http_address(const struct http *http);
 const char *http_admin_address(const struct http *http); /* "" if there is no admin listener */

@@ -85,32 +85,41 @@ static uint64_t expiry_of(X509 *certificate)
     return seconds > 0 ? (uint64_t)seconds : 0;
 }
 
-/* Checks this node's certificate, as its peers will. An expired certificate is only logged, because the node can
- * still serve clients. But it is refused if it would replace a valid certificate. */
-static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
+/* Verifies this node's certificate, as its peers will. Returns X509_V_OK or the fault. */
+static int verify_own(SSL_CTX *context)
 {
     X509 *own = SSL_CTX_get0_certificate(context);
-    char seen[NAME_SIZE];
-    if (!has_name(own, tls->cluster_id, tls->self, seen)) {
-        return why_set(why, ERR_BAD_CONFIG,
-                       "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
-                       "a subject alternative name",
-                       tls->certificate, tls->cluster_id, tls->self);
-    }
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(context, &chain);
+
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     bool is_ready = check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), own, chain) == 1;
     bool is_good = is_ready && X509_verify_cert(check) == 1;
     int fault = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
     X509_STORE_CTX_free(check);
     ERR_clear_error();
-    if (!is_good && fault == X509_V_ERR_CERT_HAS_EXPIRED && tls->expiry_s <= clock_wall_ms() / 1000) {
+    return !is_good && fault == X509_V_OK ? X509_V_ERR_UNSPECIFIED : fault;
+}
+
+/* Checks this node's certificate. An expired certificate is only logged, because the node can still serve clients. But
+ * it is refused if it would replace a valid certificate. */
+static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
+{
+    char seen[NAME_SIZE];
+    if (!has_name(SSL_CTX_get0_certificate(context), tls->cluster_id, tls->self, seen)) {
+        return why_set(why, ERR_BAD_CONFIG,
+                       "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
+                       "a subject alternative name",
+                       tls->certificate, tls->cluster_id, tls->self);
+    }
+
+    int fault = verify_own(context);
+    if (fault == X509_V_ERR_CERT_HAS_EXPIRED && tls->expiry_s <= clock_wall_ms() / 1000) {
         log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
                   LOG_QUOTED(tls->certificate));
         return OK;
     }
-    if (!is_good) {
+    if (fault != X509_V_OK) {
         return why_set(why, ERR_BAD_CONFIG, "%s is not valid with the certificate authority in %s: %s",
                        tls->certificate, tls->authority, X509_verify_cert_error_string(fault));
     }
@@ -291,6 +300,14 @@ uint64_t net_tls_expiry_s(struct net_tls *tls)
 {
     mutex_lock(&tls->lock);
     uint64_t ret = tls->expiry_s;
+    mutex_unlock(&tls->lock);
+    return ret;
+}
+
+bool net_tls_has_expired(struct net_tls *tls)
+{
+    mutex_lock(&tls->lock);
+    bool ret = verify_own(tls->context) == X509_V_ERR_CERT_HAS_EXPIRED;
     mutex_unlock(&tls->lock);
     return ret;
 }

@@ -23,6 +23,7 @@ void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls m
  * current certificate is still valid. Thread: one at a time. */
 MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
 uint64_t net_tls_expiry_s(struct net_tls *tls); /* when this node's certificate expires, as Unix time */
+bool net_tls_has_expired(struct net_tls *tls);  /* this node's certificate, or that of its authority */
 
 /* Creates a session, which the caller frees. */
 struct ssl_st *net_tls_session(struct net_tls *tls);

@@ -5,8 +5,10 @@
 #include "certificate/certificate.h"
 #include "http/cluster/handlers.h"
 #include "text/jtree.h"
+#include "http/request/access.h"
 #include "http/request/reply.h"
 #include "node/report.h"
+#include "sys/clock.h"
 #include "openapi_json.h" /* made from api/openapi.yaml */
 
 void livez_run(struct request *req)
@@ -150,6 +152,59 @@ static void write_unready(struct request *req, const struct ready_check *failed,
 
 static void readyz_when_safe(struct request *req);
 
+/* ---- readyz?maintenance=1 ------------------------------------------------------------------------- */
+enum { RESTART_POLL_MS = 50, RESTART_WAIT_MS = 10000 };
+
+struct restart_wait {
+    uint64_t number; /* see struct restart_check */
+    uint64_t end_ms;
+};
+
+/* The route needs no token, but the reason names files and can quote them. So only an admin gets it. */
+static void refuse_restart(struct request *req, const struct why *reason)
+{
+    bool is_admin = req->http->access->path == NULL || (access_token_roles(req) & ROLE_ADMIN) != 0;
+    struct why why;
+    why_set(&why, ERR_CONFLICT, "this node could not start again: %s", is_admin ? reason->text : "see its log");
+    reply_problem(req, ERR_CONFLICT, &why);
+}
+
+static void await_restart_check(struct request *req)
+{
+    const struct restart_wait *wait = req->state;
+    struct restart_check *check = &req->http->restart_check;
+    mutex_lock(&check->lock);
+    bool has_ended = check->ended >= wait->number;
+    struct why why = check->result;
+    mutex_unlock(&check->lock);
+
+    uint64_t now_ms = clock_mono_ms();
+    if (has_ended && why.err == OK) {
+        slots_check_stop(req, readyz_when_safe); /* last, because its result is the first to become outdated */
+    } else if (has_ended) {
+        refuse_restart(req, &why);
+    } else if (now_ms < wait->end_ms && !http_is_stopping(req->http)) {
+        request_wait_until(req, now_ms + RESTART_POLL_MS, await_restart_check);
+    } else {
+        why_set(&why, ERR_BUSY, "it is not known whether this node could start again");
+        reply_problem(req, ERR_BUSY, &why);
+    }
+}
+
+/* A node is safe to stop if it could start again, and no slot needs it. */
+static void check_stop(struct request *req)
+{
+    struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
+    wait->end_ms = clock_mono_ms() + RESTART_WAIT_MS;
+
+    struct restart_check *check = &req->http->restart_check;
+    mutex_lock(&check->lock);
+    wait->number = ++check->asked;
+    mutex_unlock(&check->lock);
+    await_restart_check(req);
+}
+
+/* ---- the reply of readyz -------------------------------------------------------------------------- */
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
@@ -173,7 +228,7 @@ static void readyz_answer(struct request *req, bool is_safe)
     if (failed != NULL)
         write_unready(req, failed, checks);
     else if (maintenance && !is_safe)
-        slots_check_stop(req, readyz_when_safe);
+        check_stop(req);
     else
         write_ready(req, cluster, checks, is_verbose);
 }

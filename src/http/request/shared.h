@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What all requests share. The server owns it and fills it in. Thread: any; only the atomic fields and the options
- * change while the server runs. */
+/* What all requests share. The server owns it and fills it in. Thread: any; only the atomic fields, the options and
+ * restart_check change while the server runs. */
 #ifndef HTTP_SHARED_H
 #define HTTP_SHARED_H
 
@@ -10,12 +10,23 @@
 
 enum { LISTENER_MAIN, LISTENER_ADMIN, LISTENERS };
 
+/* Requests ask the main thread whether this node could start again (http_begin_restart_check). Each takes a number, and
+ * accepts only the result of a check that has begun afterwards. One check serves all requests that wait, so a flood of
+ * them causes no more work. */
+struct restart_check {
+    struct mutex lock;
+    uint64_t asked;        /* the number of the last request */
+    uint64_t begun, ended; /* `asked` at the beginning of the last check that has begun, and that has ended */
+    struct why result;
+};
+
 struct http_shared {
     struct node *node; /* borrowed */
     /* Of its strings, only the listen addresses and the metrics prefix may be used. The others were only borrowed for
      * http_start. */
     struct http_options options;
     struct mutex config_lock; /* protects options.config and its strings */
+    struct restart_check restart_check;
     struct access *access;
     bool has_tls;
     atomic_uint_fast64_t certificate_expiry_s; /* Unix time; 0: no TLS */

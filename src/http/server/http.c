@@ -66,6 +66,7 @@ static void end(struct http *http)
     tls_close(http->tls);
     address_limits_done(&http->address_limits);
     mutex_done(&http->shared.config_lock);
+    mutex_done(&http->shared.restart_check.lock);
     http->magic = 0;
     free(http);
 }
@@ -100,6 +101,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     http->shared.options.admin_listen = http->admin_address;
     address_limits_init(&http->address_limits);
     mutex_init(&http->shared.config_lock);
+    mutex_init(&http->shared.restart_check.lock);
     http_show_config(http, options->config, options->config_count);
     worker_init(&http->worker, suspend_work, options->threads);
     worker_init(&http->read_threads, suspend_read, options->threads);
@@ -182,6 +184,25 @@ void http_show_config(struct http *http, const struct http_config_value *values,
     http->shared.options.config = values;
     http->shared.options.config_count = count;
     mutex_unlock(&http->shared.config_lock);
+}
+
+bool http_begin_restart_check(struct http *http)
+{
+    struct restart_check *check = &http->shared.restart_check;
+    mutex_lock(&check->lock);
+    check->begun = check->asked;
+    bool is_wanted = check->begun > check->ended;
+    mutex_unlock(&check->lock);
+    return is_wanted;
+}
+
+void http_end_restart_check(struct http *http, const struct why *result)
+{
+    struct restart_check *check = &http->shared.restart_check;
+    mutex_lock(&check->lock);
+    check->ended = check->begun;
+    check->result = *result;
+    mutex_unlock(&check->lock);
 }
 
 static uint32_t open_requests(struct http *http)

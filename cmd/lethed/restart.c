@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Implements restart.h. The checks follow the steps of a start: the configuration, the files that it names, the data
+ * directory, and the addresses. */
+#include "restart.h"
+
+#include "http/server/listen.h"
+#include "setup.h"
+#include "sys/log.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { LISTEN_OPTIONS = 3, LOG_EVERY_MS = 10000 };
+
+/* ---- the data directory -------------------------------------------------------------------------- */
+
+static bool is_same_directory(const char *a, const char *b)
+{
+    struct stat of_a, of_b;
+    return stat(a, &of_a) == 0 && stat(b, &of_b) == 0 && of_a.st_dev == of_b.st_dev && of_a.st_ino == of_b.st_ino;
+}
+
+/* The data directory records the cluster and the node that it belongs to, and a start refuses any other. */
+static enum err check_identity(const struct config *now, const struct config *next, struct why *why)
+{
+    static const enum config_option recorded[] = {CONFIG_OPTION_cluster_id, CONFIG_OPTION_slot_count,
+                                                  CONFIG_OPTION_name};
+    if (!is_same_directory(now->data_dir, next->data_dir))
+        return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which is not the directory in use", next->data_dir);
+
+    /* A node without members may change its name, and takes the rest from its data. */
+    if (now->members_count == 0)
+        return OK;
+    if (next->members_count == 0)
+        return why_set(why, ERR_BAD_CONFIG, "'cluster.members' has become empty");
+
+    for (size_t i = 0; i < ARRAY_LEN(recorded); i++)
+        if (!config_is_equal(now, next, recorded[i]))
+            return why_set(why, ERR_BAD_CONFIG, "'%s' has changed, and no longer fits the data directory",
+                           config_key(recorded[i]));
+    return OK;
+}
+
+/* ---- the addresses ------------------------------------------------------------------------------- */
+
+struct listen_option {
+    const char *key;
+    const char *address; /* host:port, as config_load has checked; "": the node does not listen */
+};
+
+static void get_listen_options(const struct config *config, struct listen_option ret[LISTEN_OPTIONS])
+{
+    ret[0] = (struct listen_option){"http.listen", config->listen};
+    ret[1] = (struct listen_option){"http.admin_listen", config->admin_listen};
+    ret[2] = (struct listen_option){"cluster.listen", config->members_count > 0 ? config->cluster_listen : ""};
+}
+
+static unsigned long port_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    return colon == NULL ? 0 : strtoul(colon + 1, NULL, 10);
+}
+
+/* Listens on the address for a moment. A port of this process becomes free when it stops. For such a port, only the
+ * host is tried, with any free port. */
+static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
+{
+    char address[LISTEN_ADDRESS_SIZE], bound[LISTEN_ADDRESS_SIZE];
+    unsigned long port = port_of(wanted.address);
+    for (size_t i = 0; i < LISTEN_OPTIONS; i++)
+        if (port_of(in_use[i].address) == port)
+            port = 0;
+    int host_len = (int)(strrchr(wanted.address, ':') - wanted.address);
+    snprintf(address, sizeof(address), "%.*s:%lu", host_len, wanted.address, port);
+
+    int fd = -1;
+    enum err err = listen_open(wanted.key, address, &fd, bound, why);
+    if (err == OK)
+        close(fd);
+    else if (err == ERR_IO) /* the text of other errors already has the option */
+        why_wrap(why, "'%s'", wanted.key);
+    return err;
+}
+
+static enum err check_addresses(const struct config *now, const struct config *next, struct why *why)
+{
+    struct listen_option in_use[LISTEN_OPTIONS], wanted[LISTEN_OPTIONS];
+    get_listen_options(now, in_use);
+    get_listen_options(next, wanted);
+
+    for (size_t i = 0; i < LISTEN_OPTIONS; i++) {
+        for (size_t k = 0; k < i; k++)
+            if (port_of(wanted[i].address) != 0 && strcmp(wanted[i].address, wanted[k].address) == 0)
+                return why_set(why, ERR_BAD_CONFIG, "'%s' is the same as '%s'", wanted[i].key, wanted[k].key);
+
+        bool is_new = wanted[i].address[0] != '\0' && strcmp(wanted[i].address, in_use[i].address) != 0;
+        enum err err = is_new ? try_listen(wanted[i], in_use, why) : OK;
+        if (err != OK)
+            return err;
+    }
+    return OK;
+}
+
+/* ---- the check ----------------------------------------------------------------------------------- */
+
+static enum err check_restart(const struct running *running, struct why *why)
+{
+    struct config next;
+    enum config_action action = CONFIG_RUN;
+    enum err err = config_load(running->argc, running->argv, environ, &next, &action, why);
+    if (err == OK)
+        err = setup_check_files(&next, SETUP_REFUSE_EXPIRED, why);
+    if (err == OK)
+        err = check_identity(running->config, &next, why);
+    if (err == OK)
+        err = check_addresses(running->config, &next, why);
+    config_done(&next);
+    return err;
+}
+
+void restart_check_if_asked(const struct running *running)
+{
+    if (!http_begin_restart_check(running->http))
+        return;
+
+    struct why why = {0};
+    why.err = check_restart(running, &why);
+    if (why.err != OK)
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "lethed", "this node could not start again", "detail=%s",
+                  LOG_QUOTED(why.text));
+    http_end_restart_check(running->http, &why);
+}
