@@ -20,11 +20,11 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
     /* clang-format off */
     const struct flag rows[] = {
         FLAG("server", 's', LIST, &flags->servers, "HOST:PORT,...", "servers to try in turn (default: $LETHE_SERVER, 127.0.0.1:5001)"),
-        FLAG("token", 0, TEXT, &flags->token, "TOKEN", "access token (default: $LETHE_TOKEN)"),
-        FLAG("cacert", 0, TEXT, &flags->ca_file, "FILE", "CA certificates for HTTPS servers, in PEM format (default: $LETHE_CACERT, the system's)"),
+        FLAG("token", 0, TEXT, &flags->token, "TOKEN", "access token (default: $LETHE_TOKEN)", .last_wins = true),
+        FLAG("cacert", 0, TEXT, &flags->ca_file, "FILE", "CA certificates for HTTPS servers, in PEM format (default: $LETHE_CACERT, the system's)", .last_wins = true),
         FLAG("insecure", 0, SWITCH, &flags->is_insecure, NULL, "do not verify the certificates of HTTPS servers"),
-        FLAG("timeout", 0, TIME, &flags->timeout_ms, "TIME", "time limit of each request (default: 30s)", .min = 1, .max = DAY_MS),
-        FLAG("output", 'o', TEXT, &flags->output, "FORMAT", "table, json, ndjson (one line per item), or csv (only for delete-log list)"),
+        FLAG("timeout", 0, TIME, &flags->timeout_ms, "TIME", "time limit of each request (default: 30s)", .min = 1, .max = DAY_MS, .last_wins = true),
+        FLAG("output", 'o', TEXT, &flags->output, "FORMAT", "table, json, ndjson (one line per item), or csv (only for delete-log list)", .last_wins = true),
         FLAG("quiet", 'q', SWITCH, &flags->is_quiet, NULL, "do not show progress"),
         FLAG("help", 'h', SWITCH, &flags->is_help, NULL, "show help for a command"),
         FLAG("limit", 'n', NUMBER, &flags->limit, "N", "show at most N", .min = 1, .max = 1000000000, .is_given = &flags->has_limit),

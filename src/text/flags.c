@@ -151,8 +151,15 @@ static bool is_empty(const struct flag *flag, const char *value)
     return value[commas] == '\0';
 }
 
-enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv, struct flag_words *words,
-                     struct why *why)
+/* A second value would replace the first. Whoever writes `--from-uid ann --from-uid bob` means both. */
+static bool may_repeat(const struct flag *flag)
+{
+    return flag->kind == FLAG_SWITCH || flag->kind == FLAG_LIST || flag->set != NULL || flag->last_wins;
+}
+
+/* is_seen has one item for each flag. */
+static enum err parse_words(const struct flag *flags, size_t count, bool *is_seen, int argc, char *const *argv,
+                            struct flag_words *words, struct why *why)
 {
     bool flags_have_ended = false;
     for (int i = 0; i < argc; i++) {
@@ -172,6 +179,10 @@ enum err flags_parse(const struct flag *flags, size_t count, int argc, char *con
         const struct flag *flag = flags_find(flags, count, bytes_of(word, len));
         if (flag == NULL)
             return unknown_flag(flags, count, word, why);
+        if (is_seen[flag - flags] && !may_repeat(flag))
+            return why_set(why, ERR_BAD_PARAMETER, "--%s is given twice, but takes only one value", flag->name);
+        is_seen[flag - flags] = true;
+
         const char *value = word[len] == '=' ? word + len + 1 : NULL;
         if (value == NULL && flag->kind == FLAG_SWITCH) {
             value = "true";
@@ -193,6 +204,15 @@ enum err flags_parse(const struct flag *flags, size_t count, int argc, char *con
             *flag->is_given = true;
     }
     return OK;
+}
+
+enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv, struct flag_words *words,
+                     struct why *why)
+{
+    bool *is_seen = alloc_array(MAX(count, 1), sizeof(*is_seen));
+    enum err err = parse_words(flags, count, is_seen, argc, argv, words, why);
+    free(is_seen);
+    return err;
 }
 
 void flags_help(const struct flag *flags, size_t count, struct buf *out)

@@ -32,6 +32,7 @@ struct flag {
     const char *help;
     uint64_t min, max; /* limits of a number or a time; max 0: no upper limit */
     bool *is_given;    /* may be NULL */
+    bool last_wins;    /* a later value may replace an earlier one, such as that of an alias */
     /* Optional, for FLAG_TEXT and FLAG_SWITCH: called with each value instead of storing it in target. text is
      * borrowed from argv. */
     enum err (*set)(const struct flag *flag, const char *text, struct why *why);
@@ -54,7 +55,8 @@ struct flag_words {
 
 /* Sets the targets of flags from left to right, and adds all other arguments to `words` (NULL: none are allowed).
  * argv does not include the name of the program. "--" ends the flags. An empty value is an error, unless the flag has
- * `set`: it is usually a variable that was not set, and must not select the default.
+ * `set`: it is usually a variable that was not set, and must not select the default. So is a second value for a flag
+ * that is no switch or list, and has neither `set` nor `last_wins`.
  * Errors: ERR_BAD_PARAMETER, and those of `set`. The message in `why` names the flag; for an unknown flag, it
  * suggests a similar one. */
 MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv,

@@ -90,6 +90,7 @@ START_TEST(test_refusals)
                                           {"--zone", NULL, "did you mean '--time-zone'?"},
                                           {"--time_zone", NULL, "--time-zone needs a value"},
                                           {"--=", NULL, "unknown flag '--'"},
+                                          {"--text=a", "--text=b", "--text is given twice"},
                                           {"--on=1", NULL, "must be true or false"}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct targets to;
