@@ -60,16 +60,27 @@ def canonical(value):
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
 
 
+def check_depth(value, depth=0):
+    require(depth <= 16, "it is nested too deeply")
+    if type(value) in (dict, list):
+        for inner in value.values() if type(value) is dict else value:
+            check_depth(inner, depth + 1)
+
+
 def read_document(data):
     """Returns the document, and its `job` or `delete`."""
+    slip = "the file does not begin with '{': it is no certificate, or not in UTF-8"
+    require(re.match(rb"(\xef\xbb\xbf)?[ \t\r\n]*{", data), slip, Unchecked)
+
     numbers = {"parse_int": read_number, "parse_float": read_number, "parse_constant": read_number}
     try:
         document = json.loads(data.decode("utf-8-sig"), object_pairs_hook=read_object, **numbers)
+        check_depth(document)
         canonical(document)  # refuses half of a surrogate pair
     except (ValueError, RecursionError) as error:
         raise Forged(f"it is no certificate: {error}") from None
 
-    require(type(document) is dict and type(document.get("format")) is str, "it is no certificate")
+    require(type(document.get("format")) is str, "it is no certificate: it has no 'format'")
     require(document["format"] in SUBJECTS, "this program does not know its 'format': try a newer one", Unchecked)
     return document, document.get(SUBJECTS[document["format"]])
 
@@ -81,13 +92,16 @@ def has_form(value, **types):
     return type(value) is dict and {name: type(field) for name, field in value.items()} == types
 
 
+def matches(text, pattern):
+    return type(text) is str and re.fullmatch(pattern, text)
+
+
 def is_signed(part):
-    texts = [part.get("public_key"), part.get("signature")]
-    return all(type(text) is str and re.fullmatch(form, text) for text, form in zip(texts, [KEY, SIGNATURE]))
+    return matches(part.get("public_key"), KEY) and matches(part.get("signature"), SIGNATURE)
 
 
 def check_form(document, subject, is_job):
-    require(type(subject) is dict and type(subject.get("cluster")) is str, "it names no cluster")
+    require(type(subject) is dict and matches(subject.get("cluster"), "[0-9a-fA-F]{16}"), "it names no cluster")
     if is_job:
         require(type(subject.get("slots")) is int and 1 <= subject["slots"] <= 4096, "the number of slots is wrong")
     require(type(document.get("issued_by")) is int and is_signed(document), "the issuer has the wrong form")
@@ -193,18 +207,32 @@ def check_total(document, slots):
 # Step 6: check the names
 
 
-def check_names(job, arguments):
-    require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
-    salt = pathlib.Path(arguments.certificate + ".salt").read_text(encoding="utf-8-sig").strip()
-    prefix = arguments.channel_prefix or job.get("channel_prefix")
+def read_names(arguments):
+    """Returns the lines for the names on the command line, in the order in which they are hashed."""
+    users = [] if arguments.from_uid is None else [arguments.from_uid]
+    if arguments.from_uids is not None:
+        users = pathlib.Path(arguments.from_uids).read_text(encoding="utf-8").removesuffix("\n").split("\n")
 
-    lines = [salt, *(f"from_uid={user}" for user in sorted(set(arguments.from_uid)))]
-    lines += [f"channel_id={arguments.channel_id}"] if arguments.channel_id else []
-    lines += [f"channel_prefix={prefix}"] if prefix else []
-    digest = hashlib.sha256("".join(line + "\n" for line in lines).encode()).hexdigest()
-    require(
-        digest == job.get("names_hash"), "the job was for other names, or the salt is that of another job", OtherNames
-    )
+    names = [("from_uid", user) for user in sorted(set(users))]
+    names += [("channel_id", arguments.channel_id), ("channel_prefix", arguments.channel_prefix)]
+    if not all(name is None or matches(name, ".+") for _, name in names):
+        raise ValueError("a name is empty, or has a line end")
+    return [f"{kind}={name}" for kind, name in names if name is not None]
+
+
+def check_names(job, names, arguments):
+    require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
+    if arguments.channel_prefix is None and job.get("channel_prefix"):
+        names = [*names, f"channel_prefix={job['channel_prefix']}"]
+
+    # Any other text could hide a condition of the job, such as its user.
+    salt = pathlib.Path(arguments.certificate + ".salt").read_text(encoding="utf-8-sig").strip()
+    if not matches(salt, "[0-9a-f]{32}"):
+        raise ValueError("the file of the salt must have only 32 hex digits")
+
+    digest = hashlib.sha256("".join(line + "\n" for line in [salt, *names]).encode()).hexdigest()
+    reason = "the job was for other names, or the salt is that of another job"
+    require(digest == job.get("names_hash"), reason, OtherNames)
 
 
 # Step 7: check the keys
@@ -219,7 +247,7 @@ def read_keys(text, cluster):
             is_whole = re.fullmatch(rf"{NUMBER} {NUMBER} {KEY} [^ ]+", " ".join(words[1:]))
             require(is_whole, f"line {number} of the keys is damaged", Unchecked)
             rows.add((int(words[1]), int(words[2]), words[3], words[4]))
-    require(rows, "no key is of the certificate's cluster; after a restore, a cluster has a new identity", Unchecked)
+    require(rows, f"no line of the keys begins with the cluster {cluster}. A restore makes a new cluster", Unchecked)
     return rows
 
 
@@ -237,11 +265,11 @@ def check_keys(document, slots, rows):
             count += names.isdisjoint(seen)
             seen |= names
         reason = f"the cluster has had {replicas} replicas, and only {count} signed"
-        advice = "If you got the certificate while it had fewer, check it with the keys of that time"
+        advice = "If you got the certificate while it had fewer, use only the lines with that number of REPLICAS"
         require(count > replicas // 2, f"{reason}. {advice}", Unchecked)
 
 
-def check(arguments):
+def check(arguments, names):
     """Returns the document if it is valid."""
     data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
     document, subject = read_document(data)
@@ -255,37 +283,54 @@ def check(arguments):
     else:
         require("total" not in document, "the certificate of a delete has no 'total'")
 
-    if arguments.from_uid or arguments.channel_id or arguments.channel_prefix:
-        check_names(subject if is_job else None, arguments)
+    if names:
+        check_names(subject if is_job else None, names, arguments)
     check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
     return document
+
+
+def print_valid(document, names):
+    if document.get("total", {}).get("messages") == 0:
+        print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
+    print("VALID: a majority of the replicas has signed what follows.")
+    if "total" in document:
+        print("It is for exactly:" if names else "No names were given, so it is not known whom it is for.", *names)
+
+    signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
+    print(json.dumps(signed, indent=2))
+    if "consumers" in document:
+        print(f"Only node {document['issued_by']} states this about consumers:", json.dumps(document["consumers"]))
+
+
+class Once(argparse.Action):
+    """A second value must not silently replace the first."""
+
+    def __call__(self, parser, arguments, value, flag=None):
+        if getattr(arguments, self.dest) is not None:
+            parser.error(f"{flag} is given twice")
+        setattr(arguments, self.dest, value)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("certificate", help="to check names, its salt must be in CERTIFICATE.salt")
     parser.add_argument("keys", help="the keys of the cluster, as 'lethectl certificate keys' prints them")
-    parser.add_argument(
-        "--from-uid", action="append", default=[], help="a user that the job has erased; repeat it for each"
-    )
-    parser.add_argument("--channel-id", help="the channel that the job has erased")
-    parser.add_argument("--channel-prefix", help="the prefix of the channels that the job has erased")
+    users = parser.add_mutually_exclusive_group()
+    users.add_argument("--from-uid", action=Once, help="the user that the job has erased")
+    users.add_argument("--from-uids", action=Once, metavar="FILE", help="its users, one in each line")
+    parser.add_argument("--channel-id", action=Once, help="the channel that it has erased")
+    parser.add_argument("--channel-prefix", action=Once, help="the prefix of the channels that it has erased")
     arguments = parser.parse_args()
+
+    sys.stdout.reconfigure(errors="backslashreplace")
     try:
-        document = check(arguments)
+        names = read_names(arguments)
+        print_valid(check(arguments, names), names)
     except (Forged, OtherNames, Unchecked) as verdict:
         print(f"{verdict.heading}: {verdict}.")
         return verdict.code
-    except (OSError, UnicodeError) as error:
+    except (OSError, ValueError) as error:
         parser.error(str(error))
-
-    if document.get("total", {}).get("messages") == 0:
-        print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
-    print("VALID: a majority of the cluster's replicas has signed this:")
-    signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
-    print(json.dumps(signed, indent=2))
-    if "consumers" in document:
-        print(f"Only node {document['issued_by']} states this about consumers:", json.dumps(document["consumers"]))
     return 0
 
 

@@ -135,7 +135,7 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate);
  * Anyone can make a valid document with keys of their own. So the caller must also use certificate_check_keys.
  *
  * Errors: ERR_BAD_FORMAT     it is forged: no cluster has issued it like this
- *         ERR_NOT_SUPPORTED  it has a format that this version does not know
+ *         ERR_NOT_SUPPORTED  it is no JSON object in UTF-8, or has a format that this version does not know
  *         ERR_TOO_LARGE      it is longer than CERTIFICATE_MAX_BYTES */
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);

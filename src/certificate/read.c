@@ -172,6 +172,15 @@ static void read_sentences(const struct jvalue *list, struct arena *arena, struc
     certificate->remains = sentences;
 }
 
+static bool is_identity(struct bytes text)
+{
+    enum { DIGITS = 16 };
+    for (size_t i = 0; i < text.len; i++)
+        if (number_hex_digit(text.data[i]) < 0)
+            return false;
+    return text.len == DIGITS;
+}
+
 /* Reads the part of the statements that is the same for all members. */
 static enum err read_shared(const struct jvalue *document, struct arena *arena, struct certificate_statement *ret,
                             struct why *why)
@@ -184,7 +193,7 @@ static enum err read_shared(const struct jvalue *document, struct arena *arena, 
         return why_set(why, ERR_NOT_SUPPORTED, "this version does not know its 'format': try a newer one");
 
     const struct jvalue *subject = find(document, is_job ? "job" : "delete");
-    if (!has_kind(find(subject, "cluster"), JVALUE_STRING))
+    if (!is_identity(get_text(subject, "cluster")))
         return why_set(why, ERR_BAD_FORMAT, "it names no cluster");
     *ret = (struct certificate_statement){.cluster = arena_string(arena, get_text(subject, "cluster")),
                                           .job = is_job ? read_job(subject, arena) : NULL,

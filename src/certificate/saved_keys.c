@@ -81,8 +81,7 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
 {
     for (size_t number = 1; text.len > 0; number++) {
         struct bytes line = words_skip_mark(words_take(&text, '\n'));
-        struct bytes first = take_word(&line);
-        if (first.len == 0 || !bytes_is_equal(first, bytes_of_string(cluster)))
+        if (!bytes_is_equal(take_word(&line), bytes_of_string(cluster)))
             continue;
 
         struct saved_key saved;
@@ -93,7 +92,8 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
 
     if (keys->count == 0)
         return why_set(why, ERR_NOT_FOUND,
-                       "no key is of the certificate's cluster; after a restore, a cluster has a new identity");
+                       "no line of the keys begins with the certificate's cluster, %s. A restore makes a new cluster",
+                       cluster);
     return OK;
 }
 
@@ -167,11 +167,10 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
 
     if (fewer == 0)
         return why_set(why, ERR_NOT_FOUND, "the cluster has had %llu replicas, and only %u signed", most, signers);
-    return why_set(
-        why, ERR_NOT_FOUND,
-        "the cluster has had %llu replicas, and only %u signed. That was enough while it had %llu: if you got "
-        "the certificate at that time, check it with the keys of that time",
-        most, signers, fewer);
+    return why_set(why, ERR_NOT_FOUND,
+                   "the cluster has had %llu replicas, and only %u signed. That was enough while it had %llu: if you "
+                   "got the certificate at that time, use only the lines with REPLICAS %llu",
+                   most, signers, fewer, fewer);
 }
 
 enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, struct why *why)

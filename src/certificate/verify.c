@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Verifies a certificate, by the steps of docs/guides/check-a-certificate.md that need no saved keys. Auditors check
  * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have. */
+#include <string.h>
+
 #include "certificate/document.h"
 #include "certificate/key.h"
 #include "certificate/words.h"
@@ -121,13 +123,28 @@ static enum err check_total(const struct jvalue *document, const struct certific
     return is_right ? OK : why_set(why, ERR_BAD_FORMAT, "'total' does not follow from what the members have signed");
 }
 
+/* Any other file is a slip, and must not be called a forgery: it is empty, in UTF-16, or the file of keys. */
+static bool begins_with_brace(struct bytes text)
+{
+    static const char blanks[] = {' ', '\t', '\r', '\n'};
+    size_t at = 0;
+    while (at < text.len && memchr(blanks, text.data[at], sizeof(blanks)) != NULL)
+        at++;
+    return at < text.len && text.data[at] == '{';
+}
+
 enum err certificate_verify(struct bytes text, struct arena *arena, struct certificate *ret, struct why *why)
 {
     if (text.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
+    text = words_skip_mark(text);
+    if (!begins_with_brace(text))
+        return why_set(why, ERR_NOT_SUPPORTED,
+                       "the file does not begin with '{': it is no certificate, or not in UTF-8");
+
     const struct jvalue *document;
     struct why fault = {.err = OK};
-    if (canonical_parse(words_skip_mark(text), arena, &document, &fault) != OK)
+    if (canonical_parse(text, arena, &document, &fault) != OK)
         return why_set(why, ERR_BAD_FORMAT, "it is no certificate: %s", fault.text);
 
     struct certificate found;

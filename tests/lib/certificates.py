@@ -19,21 +19,17 @@ VERDICTS = {
 
 def verdict_of(words, folder):
     code, out, err = run(words, 120, may_fail=True, cwd=folder)
+    if code in (2, 5) and not out:  # a wrong argument, or a file that cannot be used
+        return "no-verdict"
+
     found = [name for name, (heading, its_code) in VERDICTS.items() if out.startswith(heading) and code == its_code]
     check(found, f"{' '.join(map(str, words))} gave no verdict, and exited with {code}:\n{out}{err}")
     return found[0]
 
 
 def verdict(certificate, keys, *names, folder=None):
-    """Returns the verdict about a file. Fails unless both programs give the same.
-
-    names: such as "--from-uid", "ann". Several users must also be in the file CERTIFICATE.users, one in each line."""
-    users = [value for flag, value in zip(names, names[1:]) if flag == "--from-uid"]
-    own_names = names
-    if len(users) > 1:  # lethectl reads them from a file
-        own_names = ["--from-uids", f"{certificate}.users"]
-
-    own = verdict_of([LETHECTL, "certificate", "verify", certificate, "--keys", keys, *own_names], folder)
+    """Returns the verdict about a file. Fails unless both programs give the same. names: such as --from-uid ann."""
+    own = verdict_of([LETHECTL, "certificate", "verify", certificate, "--keys", keys, *names], folder)
     other = verdict_of([sys.executable, "-I", AUDITORS_PROGRAM, certificate, keys, *names], folder)
     check(own == other, f"{certificate} with {keys}: lethectl says {own}, and the program for auditors {other}")
     return own

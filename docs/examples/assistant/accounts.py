@@ -21,9 +21,12 @@ To check it, run this with Python 3.9 and OpenSSL 3:
 
     python3 verify_certificate.py certificate.json keys.txt --from-uid {user}
 
-keys.txt has the keys of our servers today. If you have saved them earlier, check with that file too, because we
-cannot have changed it. If a server is new since then, that check says CANNOT BE CHECKED.
+VALID means that a majority of our servers has signed it. FORGED means that the file was changed or damaged.
 The certificate says what was erased, and what can remain.
+
+keys.txt has the keys of our servers today. If you have saved them earlier, check with that file too, because we
+cannot have changed it. CANNOT BE CHECKED then means that we have added or replaced a server since: compare the two
+files, and ask us about the new keys.
 """
 
 

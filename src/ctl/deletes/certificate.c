@@ -12,7 +12,7 @@
 #include "text/jvalue.h"
 #include "text/jwrite.h"
 
-enum { KEYS_MAX_BYTES = 1024 * 1024 };
+enum { KEYS_MAX_BYTES = 64 * 1024 * 1024, SALT_FILE_MAX_BYTES = 4096 };
 
 int ctl_run_certificate_get(struct ctl *ctl)
 {
@@ -104,27 +104,49 @@ static struct bytes join_users(const json_t *users, struct arena *arena)
     return count == 0 ? BYTES_NONE : selection_join_users(names, count, arena);
 }
 
+/* Returns text without what an editor adds: a byte order mark, and white space at both ends. */
+static struct bytes trim(struct bytes text)
+{
+    const struct bytes mark = bytes_of_string("\xef\xbb\xbf");
+    size_t from = bytes_has_prefix(text, mark) ? mark.len : 0, to = text.len;
+    while (from < to && text.data[from] <= ' ')
+        from++;
+    while (from < to && text.data[to - 1] <= ' ')
+        to--;
+    return from == to ? BYTES_NONE : bytes_of(text.data + from, to - from);
+}
+
 int ctl_read_salt(const char *path, struct buf *salt)
 {
-    struct buf name = BUF_INIT;
+    struct buf name = BUF_INIT, text = BUF_INIT;
     struct why why = {.text = ""};
-    int code = CTL_OK;
     buf_printf(&name, "%s" CTL_SALT_SUFFIX, path);
-    enum err err = file_read(buf_string(&name), CERTIFICATE_SALT_DIGITS + strlen("\r\n"), salt, &why);
-    salt->len -= salt->len > 0 && salt->data[salt->len - 1] == '\n';
-    salt->len -= salt->len > 0 && salt->data[salt->len - 1] == '\r';
-    if (err != OK && err != ERR_NOT_FOUND)
+    enum err err = file_read(buf_string(&name), SALT_FILE_MAX_BYTES, &text, &why);
+
+    int code = CTL_OK;
+    if (err == OK && certificate_is_salt(trim(buf_bytes(&text))))
+        buf_append_bytes(salt, trim(buf_bytes(&text)));
+    else if (err == OK)
+        code = ctl_fail(CTL_LOCAL, "%s must have only %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
+    else if (err != ERR_NOT_FOUND)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    else if (err == OK && !certificate_is_salt(buf_bytes(salt)))
-        code = ctl_fail(CTL_LOCAL, "%s must have %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
     buf_done(&name);
+    buf_done(&text);
     return code;
+}
+
+/* A name with a line end could stand for several lines of the hashed text, and so for another selection. */
+static bool has_line_end(const char *name)
+{
+    return name != NULL && strchr(name, '\n') != NULL;
 }
 
 /* Makes the selection of the names on the command line. A prefix that the job has kept need not be given. */
 static int read_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
+    if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
+        return ctl_fail(CTL_USAGE, "a name cannot have a line end");
     json_t *selector = NULL;
     int code = ctl_selector(ctl, &selector);
     if (code != CTL_OK)
@@ -143,9 +165,13 @@ static int read_names(struct ctl *ctl, const struct certificate_job *job, struct
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
     if (ctl->flags.salt != NULL) {
+        /* Any other text could hide a condition of the job, such as its user. */
+        if (!certificate_is_salt(bytes_of_string(ctl->flags.salt)))
+            return ctl_fail(CTL_USAGE, "--salt must have %d hex digits", CERTIFICATE_SALT_DIGITS);
         buf_append_string(salt, ctl->flags.salt);
         return CTL_OK;
     }
+
     int code = ctl_read_salt(path, salt);
     if (code == CTL_OK && salt->len == 0)
         return ctl_fail(CTL_USAGE, "to check names, give --salt, or put the salt into %s" CTL_SALT_SUFFIX, path);
@@ -232,10 +258,22 @@ static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cl
     }
 }
 
-/* Appends the lines that a reader in a hurry sees. A true certificate of nothing must not pass for a success. */
-static void append_heading(const struct finding *finding, struct buf *out)
+/* Whether to say what the certificate says. Whoever gives no keys wants to read it. Otherwise only a valid one may speak. */
+static bool is_shown(const struct ctl *ctl, const struct finding *finding)
 {
-    if (finding->verdict == VERDICT_VALID && summary_count(&finding->certificate) == 0)
+    bool is_only_read = finding->is_read && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
+    return finding->verdict == VERDICT_VALID || is_only_read;
+}
+
+static bool has_matched_nothing(const struct certificate *certificate)
+{
+    return certificate->parts[0].statement.job != NULL && certificate_sum(certificate).messages == 0;
+}
+
+/* Appends the lines that a reader in a hurry sees. A true certificate of nothing must not pass for a success. */
+static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
+{
+    if (is_shown(ctl, finding) && has_matched_nothing(&finding->certificate))
         buf_append_string(out,
                           "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
 
@@ -251,16 +289,14 @@ static int print_finding(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
     struct buf out = BUF_INIT;
-    append_heading(finding, &out);
+    append_heading(ctl, finding, &out);
 
-    /* Whoever gives no keys wants to read the certificate. Otherwise only a valid one may speak. */
-    bool is_only_read = finding->is_read && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
-    if (is_only_read) {
+    if (is_shown(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
         summary_append_claim(certificate, &out);
         buf_append_string(&out, ".\n");
     }
-    if (finding->verdict == VERDICT_VALID || is_only_read) {
+    if (is_shown(ctl, finding)) {
         summary_append(certificate, finding->named, &out);
         buf_append_string(&out,
                           ctl->flags.keys != NULL
@@ -279,6 +315,7 @@ static int write_finding(const struct ctl *ctl, const struct finding *finding, s
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
+    jwrite_member_bool(&json, "nothing_matched", finding->is_read && has_matched_nothing(&finding->certificate));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
     if (finding->verdict == VERDICT_VALID)
         jwrite_member_null(&json, "detail");

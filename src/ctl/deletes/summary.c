@@ -21,24 +21,19 @@ static void print_time(uint64_t wall_ms, struct buf *out)
     buf_printf(out, "%.*s %.*s UTC", day, text, (int)strcspn(text + day + 1, "Z"), text + day + 1);
 }
 
-uint64_t summary_count(const struct certificate *certificate)
-{
-    const struct msg_delete_record *record = certificate->parts[0].statement.record;
-    if (record == NULL)
-        return certificate_sum(certificate).messages;
-    return delete_is_edit(&record->origin) ? 1 : record->deleted_count + record->already_deleted;
-}
-
 void summary_append_claim(const struct certificate *certificate, struct buf *out)
 {
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
-    uint64_t count = summary_count(certificate);
-    bool is_edit = record != NULL && delete_is_edit(&record->origin);
-    if (is_edit)
-        buf_append_string(out, "the old text of a message");
+    uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
+
+    /* already_deleted is no number of messages: it also counts the seqs that an import or a restore has skipped. */
+    if (record != NULL && delete_is_edit(&record->origin))
+        buf_append_string(out, "the old text of a message was");
+    else if (record != NULL && count == 0)
+        buf_append_string(out, "messages that had been deleted before were");
     else
-        buf_append_string(out, client_plural(count, "message").text);
-    buf_printf(out, " %s erased from all nodes", count == 1 ? "was" : "were");
+        buf_printf(out, "%s %s", client_plural(count, "message").text, count == 1 ? "was" : "were");
+    buf_append_string(out, " erased from all nodes");
 }
 
 static void print_delete(const struct msg_delete_record *record, struct buf *out)
@@ -52,7 +47,7 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
     else
         buf_append_string(out, client_plural(record->deleted_count, "message").text);
     if (record->already_deleted > 0)
-        buf_printf(out, ", and %llu deleted before", (unsigned long long)record->already_deleted);
+        buf_printf(out, ", and %s deleted before or never used", client_plural(record->already_deleted, "seq").text);
     if (record->ranges_count > 0)
         buf_append_string(out, "; seq");
     for (uint32_t i = 0; i < record->ranges_count; i++) {

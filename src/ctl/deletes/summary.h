@@ -7,8 +7,6 @@
 #include "certificate/certificate.h"
 #include "ctl/common/command.h"
 
-/* Returns the number of messages that the certificate is about. */
-uint64_t summary_count(const struct certificate *certificate);
 /* Appends what the certificate claims: "3 messages were erased from all nodes". */
 void summary_append_claim(const struct certificate *certificate, struct buf *out);
 /* Appends whose and which messages were erased, when, and what can remain. `named` holds the user and channel names

@@ -124,9 +124,8 @@ def check_certificates(context, behind, deletes):
         with open(file_name, "wb") as file:
             file.write(lethectl(behind, "certificate", "get", gone))
         said = lethectl(behind, "certificate", "verify", file_name, "--keys", keys).decode()
-        expect(
-            said.startswith(f"VALID: {PER_CHANNEL} messages") and f" {gone}\n" in said and "of 3 nodes" in said, said
-        )
+        expect(said.startswith("VALID: ") and f" {gone}\n" in said, said)
+        expect(f"; seq 1-{LAST}\n" in said and "of 3 nodes" in said, said)
 
 
 def run(context):

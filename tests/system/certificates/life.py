@@ -80,8 +80,8 @@ class Life:
         self.send("team-1", "eve")
 
         self.erase("job", "ann", "--operator", "alice", "--reason", ODD_TEXT)
-        (self.folder / "two-users.json.users").write_text("\u00c9mile\nbob\n", encoding="utf-8")
-        self.erase("two-users", "--from-uids", "two-users.json.users")
+        (self.folder / "two-users.txt").write_text("\u00c9mile\nbob\n", encoding="utf-8")
+        self.erase("two-users", "--from-uids", "two-users.txt")
         self.erase("channel", "--channel-type", "2", "--channel-id", "private-dora")
         soon = str(int(time.time() + 3600) * 1000)
         self.erase("prefix", "eve", "--channel-type", "2", "--channel-prefix", "team-", "--before", soon)

@@ -140,7 +140,7 @@ def add_true_ones(vectors):
     vectors.section("Names")
     for verdict, name, names in (
         ("valid", "job", "--from-uid ann"),
-        ("valid", "two-users", "--from-uid \u00c9mile --from-uid bob"),
+        ("valid", "two-users", "--from-uids two-users.txt"),
         ("valid", "channel", "--channel-id private-dora"),
         ("valid", "prefix", "--from-uid eve --channel-prefix team-"),
         ("other-names", "job", "--from-uid Ann"),
@@ -151,12 +151,34 @@ def add_true_ones(vectors):
         vectors.expect(verdict, f"{name}.json", names=names)
 
 
+def add_salts(vectors):
+    vectors.section("Salts. One with a further line would make the erasure of a user look like that of all users")
+    salt = vectors.read("prefix.json.salt")
+    for verdict, name, content, names in (
+        ("valid", "salt-from-windows", "\ufeff" + salt.replace("\n", "\r\n\r\n"), "--from-uid eve"),
+        ("other-names", "salt-of-another-job", vectors.read("job.json.salt"), "--from-uid eve"),
+        ("no-verdict", "salt-with-a-user", salt + "from_uid=eve\n", "--channel-prefix team-"),
+    ):
+        vectors.write(f"{name}.json.salt", content)
+        vectors.expect(verdict, vectors.write(f"{name}.json", vectors.read("prefix.json")), names=names)
+    vectors.expect("no-verdict", "job.json", names="--from-uid eve --from-uid ann")
+
+
 def add_spellings(vectors):
     vectors.section("The same value, written in another way")
     text = vectors.read("job.json")
     vectors.add("valid", "sorted-and-escaped", json.dumps(json.loads(text), sort_keys=True).replace("/", "\\/"))
     vectors.add("valid", "from-windows", "\ufeff" + text.replace("\n", "\r\n"))
     vectors.add("valid", "numbers-as-doubles", re.sub(r'(": \d+)(,?\n)', r"\1.0e0\2", text))
+
+
+def add_other_files(vectors):
+    vectors.section("Files that a program cannot judge")
+    vectors.add("cannot-be-checked", "in-utf-16", vectors.read("job.json").encode("utf-16"))
+    vectors.add("cannot-be-checked", "empty", "")
+    for verdict, lists in (("cannot-be-checked", 15), ("forged", 16)):
+        later = f'{{"format": "lethe-certificate-99", "deep": {"[" * lists}1{"]" * lists}}}'
+        vectors.add(verdict, f"later-format-with-{lists}-lists", later)
 
 
 def add_changes_of_the_cluster(vectors):
@@ -203,7 +225,6 @@ def add_changes_without_a_key(vectors):
     ):
         vectors.add("forged", name, content)
 
-    vectors.add("cannot-be-checked", "later-format", vectors.copy_of("job").set("format", "lethe-job-certificate-99"))
     vectors.add(
         "cannot-be-checked", "own-keys", vectors.copy_of("job").set("job.reason", "").signed_by(1, 2, 3, key="own")
     )
@@ -273,7 +294,9 @@ def make(folder):
 
         vectors = Vectors(folder, keys)
         add_true_ones(vectors)
+        add_salts(vectors)
         add_spellings(vectors)
+        add_other_files(vectors)
         add_changes_of_the_cluster(vectors)
         add_changes_without_a_key(vectors)
         add_forgeries_with_one_key(vectors)

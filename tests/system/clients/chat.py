@@ -406,7 +406,7 @@ def erase_by_the_guide(user, node_port, folder):
     commands = "lethectl certificate keys >keys.txt\n" + blocks_of("team-chat.md", "sh")[0]
     run(["sh", "-ec", commands], 300, cwd=folder, **environment)
 
-    output = run(["sh", "how-to-check.txt"], cwd=os.path.join(folder, "proof"))[1]
+    output = run(["sh", "how-to-check.txt"], cwd=os.path.join(folder, f"proof-{user.id}"))[1]
     check(output.startswith("VALID"), output)
 
 

@@ -487,13 +487,14 @@ START_TEST(errors_say_what_is_wrong)
         const char *text;
         enum err err;
         const char *error;
-    } rows[] = {
-        {"", ERR_BAD_FORMAT, "it is no certificate: "},
-        {"[]", ERR_BAD_FORMAT, "it is no certificate: it has no 'format'"},
-        {"{\"format\":\"lethe-certificate-2\"}", ERR_NOT_SUPPORTED, "this version does not know its 'format'"},
-        {"{\"format\":\"lethe-certificate-1\"}", ERR_BAD_FORMAT, "it names no cluster"},
-        {"{\"format\":\"lethe-certificate-1\",\"delete\":{\"cluster\":\"\"}}", ERR_BAD_FORMAT, "'members' is not"},
-        {"{\"members\":[{}],\"members\":[]}", ERR_BAD_FORMAT, "it is no certificate: "}};
+    } rows[] = {{"", ERR_NOT_SUPPORTED, "the file does not begin with"},
+                {" {", ERR_BAD_FORMAT, "it is no certificate: "},
+                {"{}", ERR_BAD_FORMAT, "it is no certificate: it has no 'format'"},
+                {"{\"format\":\"lethe-certificate-2\"}", ERR_NOT_SUPPORTED, "this version does not know its 'format'"},
+                {"{\"format\":\"lethe-certificate-1\"}", ERR_BAD_FORMAT, "it names no cluster"},
+                {"{\"format\":\"lethe-certificate-1\",\"delete\":{\"cluster\":\"0123456789abcdef\"}}", ERR_BAD_FORMAT,
+                 "'members' is not"},
+                {"{\"members\":[{}],\"members\":[]}", ERR_BAD_FORMAT, "it is no certificate: "}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct why why;
         struct buf document = BUF_INIT;

@@ -13,6 +13,7 @@
 
 #define VALID "tests/fuzz/corpus/certificate/valid"
 #define VALID_JOB "tests/fuzz/corpus/certificate/valid_job"
+#define FORGED "tests/system/certificates/stored/total-date.json"
 #define SALT "00112233445566778899aabbccddeeff" /* of that job */
 #define CLUSTER "0123456789abcdef"
 #define KEY "MCowBQYDK2VwAyEAIQXB8vodMD/qasB+OhJLdujqUzUdaLvc7n173irZhkY="
@@ -72,29 +73,31 @@ START_TEST(verify_compares_the_keys)
 {
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X a\nC 5 2 Z c\nC 3 2 Y b\nother 9 1 X\nC 3 3 Z c"), CTL_OK);
-    ck_assert(probe_said(&probe, "VALID: 101 messages were erased from all nodes.\n\n"
+    ck_assert(probe_said(&probe, "VALID: 100 messages were erased from all nodes.\n\n"
                                  "Channel:     2/room-1\n"
-                                 "What:        100 messages, and 1 deleted before; seq 1-100 205\n"));
+                                 "What:        100 messages, and 1 seq deleted before or never used; seq 1-100 205\n"));
     static const struct {
         const char *lines, *missing;
-    } rows[] = {{"", "no key is of the certificate's cluster"},
-                {"other 3 1 X a\nother 3 2 Y b\nother 3 3 Z c\n", "no key is of the certificate's cluster"},
-                {"C 3 1 X a\nC 3 2 Y b\nother 3 3 Z c\n", "the key that signed for node 3 is not saved"},
-                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Y c\n", "the key that signed for node 3 is not saved"},
-                {"C 3 1 X a\nC 3 2 Y b\nC 3 4 Z c\n", "the key that signed for node 3 is not saved"},
-                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3Z c\n", "line 4 of the keys is damaged"},
-                {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3 Z\n", "line 4 of the keys is damaged"},
-                {"C 6 1 X a\nC 6 2 Y b\nC 6 3 Z c\n", "the cluster has had 6 replicas, and only 3 signed.\n"},
-                {"C 3 1 X a\nC 6 2 Y b\nC 3 3 Z c\n", "and only 3 signed. That was enough while it had 3: "}};
+    } rows[] = {
+        {"", "no line of the keys begins with the certificate's cluster"},
+        {"other 3 1 X a\nother 3 2 Y b\nother 3 3 Z c\n", "no line of the keys begins with the certificate's cluster"},
+        {"C 3 1 X a\nC 3 2 Y b\nother 3 3 Z c\n", "the key that signed for node 3 is not saved"},
+        {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Y c\n", "the key that signed for node 3 is not saved"},
+        {"C 3 1 X a\nC 3 2 Y b\nC 3 4 Z c\n", "the key that signed for node 3 is not saved"},
+        {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3Z c\n", "line 4 of the keys is damaged"},
+        {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Z c\nC 7 3 Z\n", "line 4 of the keys is damaged"},
+        {"C 6 1 X a\nC 6 2 Y b\nC 6 3 Z c\n", "the cluster has had 6 replicas, and only 3 signed.\n"},
+        {"C 3 1 X a\nC 6 2 Y b\nC 3 3 Z c\n", "and only 3 signed. That was enough while it had 3: "}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_UNPROVEN);
         ck_assert_msg(probe_said(&probe, rows[i].missing), "%s", probe.out);
         ck_assert(probe_said(&probe, "CANNOT BE CHECKED: ") && !probe_said(&probe, "erased"));
     }
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID), CTL_UNPROVEN);
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE"), CTL_REFUSED);
-    ck_assert(probe_said(&probe, "FORGED: it is no certificate: "));
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE", "-o", "json"), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE"), CTL_UNPROVEN);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", FORGED), CTL_REFUSED);
+    ck_assert(probe_said(&probe, "FORGED: 'total' does not follow"));
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", FORGED, "-o", "json"), CTL_REFUSED);
     ck_assert(probe_said(&probe, "\"forged\""));
 }
 END_TEST
@@ -186,8 +189,11 @@ START_TEST(verify_checks_the_names_of_a_job)
     ck_assert(probe_said(&probe, "Whose:       ann\n"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "anne"),
                      CTL_REFUSED);
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", "00", "--from-uid", "ann"),
-                     CTL_REFUSED);
+    const char *hides_user = SALT "\nfrom_uid=ann";
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", hides_user), CTL_USAGE);
+    ck_assert_int_eq(
+        PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "eve", "--from-uid", "ann"),
+        CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT), CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID, "--salt", SALT, "--from-uid", "ann"), CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--from-uid", "ann"), CTL_USAGE);
