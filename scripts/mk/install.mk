@@ -122,12 +122,15 @@ deb-next: deb
 	$(call build_deb,$(NEXT_VERSION),BUILD=build FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
 deb-check: deb-lint deb-next ## check the Debian package with lintian, and test it and the guides for operators in containers with systemd; skipped without a container engine
-	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check
+	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check deb-growth-check
 
-# The two parts of deb-check, with the packages that exist.
-.PHONY: deb-service-check deb-guides-check
+# The parts of deb-check, with the packages that exist.
+.PHONY: deb-service-check deb-guides-check deb-growth-check
 deb-service-check:
 	$(Q)$(RUN_SUITE).system.package.run
 
 deb-guides-check:
 	$(Q)$(RUN_SUITE).system.package.guides
+
+deb-growth-check:
+	$(Q)$(RUN_SUITE).system.package.growth

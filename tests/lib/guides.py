@@ -15,9 +15,25 @@ QUESTION = re.compile(r"\[y/n\] $", re.I)
 SECONDS = 600
 
 
-def blocks_of(page, language):
+def blocks_of(page, language, before=None):
     with open(os.path.join(ROOT, "docs", "guides", page), encoding="utf-8") as file:
-        return re.findall(rf"^```{language}\n(.*?)^```", file.read(), re.M | re.S)
+        text = file.read()
+    if before:
+        text, heading, _ = text.partition(f"\n{before}\n")
+        check(heading, f"{page} no longer has '{before}'")
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.M | re.S)
+
+
+def commands_of(page, replaced=None, before=None):
+    """The ```sh blocks of a guide, as one reader types them.
+
+    replaced: {text of the guide: the reader's own}, such as the name of a token.
+    before: the heading at which this reader stops."""
+    blocks = blocks_of(page, "sh", before)
+    for old, new in (replaced or {}).items():
+        check(any(old in block for block in blocks), f"{page} no longer has '{old}'")
+        blocks = [block.replace(old, new) for block in blocks]
+    return blocks
 
 
 def cron_commands(page):

@@ -9,7 +9,7 @@ import shutil
 import tempfile
 
 from tests.lib import BUILD, ROOT, Failure, retry
-from tests.lib.guides import YOURS, blocks_of, in_terminal, places_of, stop_at_failure
+from tests.lib.guides import YOURS, commands_of, in_terminal, places_of, stop_at_failure
 from tests.system.docker.engine import command, docker
 
 from .run import RIGHTS, SYSTEMD_IMAGE, find_package, need_systemd
@@ -129,10 +129,10 @@ class Machines:
         return output
 
     @contextlib.contextmanager
-    def guide(self, page, user="root"):
+    def guide(self, page, user="root", **reading):
         """Yields a function that runs the next block of a guide, and returns its output. Runs the other blocks at the
-        end."""
-        blocks = blocks_of(page, "sh")
+        end. reading: the arguments of commands_of."""
+        blocks = commands_of(page, **reading)
         for host in [YOURS, *self.nodes]:
             self.sh(host, "rm -f /run/lock/shell-*")
 
@@ -147,6 +147,6 @@ class Machines:
         while blocks:
             step()
 
-    def follow(self, page, user="root"):
-        with self.guide(page, user):
+    def follow(self, page, user="root", **reading):
+        with self.guide(page, user, **reading):
             pass

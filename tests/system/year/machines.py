@@ -13,7 +13,7 @@ import shutil
 import ssl
 
 from tests.lib import LETHECTL, LETHED, ROOT, Failure, Node, check, free_port, run
-from tests.lib.guides import YOURS, blocks_of, in_terminal, places_of, stop_at_failure
+from tests.lib.guides import YOURS, commands_of, in_terminal, places_of, stop_at_failure
 from tests.lib.proxy import Proxy
 
 from .model import LIMIT_S
@@ -194,10 +194,7 @@ class Site:
         """Yields a function that runs the block of a guide with the given number, from 0 on.
 
         replaced: {text of the guide: the reader's own}, such as the name of a token."""
-        blocks = blocks_of(page, "sh")
-        for old, new in (replaced or {}).items():
-            check(any(old in block for block in blocks), f"{page} no longer has '{old}'")
-            blocks = [block.replace(old, new) for block in blocks]
+        blocks = commands_of(page, replaced)
 
         def step(number):
             for host in places_of(blocks[number], [node.name for node in self.nodes])[0]:
@@ -207,7 +204,8 @@ class Site:
         for state in glob.glob(os.path.join(self.folder, "*", "shell")):
             os.unlink(state)
 
-    def follow(self, page, replaced=None):
+    def follow(self, page, replaced=None, before=None):
+        """before: the heading at which the reader stops."""
         with self.guide(page, replaced) as step:
-            for number in range(len(blocks_of(page, "sh"))):
+            for number in range(len(commands_of(page, before=before))):
                 step(number)
