@@ -52,20 +52,9 @@ def install(life):
 def grow_from_one(life):
     """db1 lists two more nodes, and adds them when it has restarted."""
     site = life.site
-    life.skip("the growth from one node to three follows a guide", "there is none")
     with life.day("growth from one node", changes_keys=True):
-        site.as_you(
-            f"sed -i 's/members: .*/members: [{MEMBERS}]/' lethe.yaml\n"
-            "for node in db1 db2 db3; do scp lethe.yaml root@$node.example.org:/etc/lethe; done"
-        )
-        package, _, start, _ = blocks_of("install.md", "sh")
-        for machine in site.machines[1:3]:
-            site.type_in(machine.name, package + start)
-        site.type_in("db1", "systemctl restart lethed\n")
-
+        site.follow("one-to-three.md", before="## A node without an installation")
         site.nodes = site.machines[:3]
-        life.wait_healthy()
-        site.as_you(f"sed -i 's|SERVER=.*|SERVER={SERVERS}|' lethe.env\nlethectl certificate keys >>keys.txt")
         site.read_credentials()
 
     for tenant in life.tenants:
