@@ -87,6 +87,24 @@ services:
       LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
     networks: [clients]
 
+  # Runs only with `docker compose run`, which also sets the user, and mounts a folder of this machine at /proofs; see
+  # README.md. Without that folder nothing can be written, so an erasure fails before it begins.
+  lethectl:
+    profiles: [lethectl]
+    image: ${LETHE_IMAGE:-lethe:latest}
+    pull_policy: never
+    entrypoint: [lethectl]
+    working_dir: /proofs
+    healthcheck: {disable: true}
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    # The output can name the person who is erased.
+    logging: {driver: none}
+    environment:
+      LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+    networks: [clients]
+
   # Started only with `--profile watch`; see README.md.
   prometheus:
     profiles: [watch]

@@ -9,8 +9,10 @@ scripts/base-image creates the base image (default: lethe-base:trixie) if it is 
 command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
 """
 import argparse
+import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -19,7 +21,7 @@ import tempfile
 import time
 import urllib.parse
 
-from tests.lib import ROOT, Skip, ask, check, free_port, retry
+from tests.lib import ROOT, Skip, ask, check, equal, free_port, retry
 from tests.system.guides.readme import DOCKER_COMMAND
 
 from . import pods
@@ -31,6 +33,8 @@ SLOTS = 64
 STALENESS_MAX_S = 5  # of a local read; see docs/reference/api.md
 IMAGE_MAX_BYTES = 280 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
+PROOF_FILES = ["4712.json", "4712.json.salt", "keys.txt"]
+SEND_SECRET = "ctl send 2/erased secret --from-uid ann\n"
 
 
 def find_compose():
@@ -40,6 +44,21 @@ def find_compose():
         if shutil.which(words[0]) and command(words + ["version"], 30, may_fail=True)[0] == 0:
             return words
     raise Skip(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
+
+
+def readme():
+    return pathlib.Path(COMPOSE_FILE).with_name("README.md").read_text(encoding="utf-8")
+
+
+def commands_of(*headings):
+    """The commands of these items of README.md."""
+    script = ""
+    for heading in headings:
+        item = readme().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
+        lines = re.findall("^      (.*\n)", item, re.M)
+        check(lines, f"README.md has no commands for '{heading}'")
+        script += "".join(lines)
+    return script
 
 
 class Set:
@@ -64,15 +83,9 @@ class Set:
             [*self.compose_words, "-f", COMPOSE_FILE, "-p", self.project, *words], seconds, may_fail, **self.environment
         )[1]
 
-    def follow_readme(self, heading, **environment):
-        """Runs the commands of this item of README.md."""
-        folder = os.path.dirname(COMPOSE_FILE)
-        with open(os.path.join(folder, "README.md"), encoding="utf-8") as file:
-            item = file.read().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
-        lines = re.findall("^      (.*)", item, re.M)
-        check(lines, f"README.md has no commands for '{heading}'")
-        script = "\n".join([f'cd "{folder}"', *lines])
-        self.sh(script, **environment)
+    def follow_readme(self, *headings, **environment):
+        """Runs the commands of these items of README.md in one shell, and returns their output."""
+        return self.sh(f'cd "{os.path.dirname(COMPOSE_FILE)}"\n{commands_of(*headings)}', **environment)
 
     def sh(self, script, **environment):
         """Runs commands of a page with the Compose of this machine, and returns their output."""
@@ -623,6 +636,64 @@ def survives_new_containers(one):
     return work.note
 
 
+@contextlib.contextmanager
+def folder_for_proofs():
+    """Yields the folder, its owner, and commands after which `id` names that owner. It is never root, who could write
+    into any folder."""
+    with tempfile.TemporaryDirectory() as folder:
+        owner = os.geteuid() or 1234
+        os.chown(folder, owner, -1)
+        yield folder, owner, f"id() {{ echo {owner}; }}\n"
+
+
+def single_container_erases(one):
+    """the function of README.md for a single container saves a certificate on this machine"""
+    name = f"{one.project}-alone"
+    function = re.search(r"ctl\(\) \{ docker run .*\n", readme())[0]
+    function = function.replace("container:lethe", f"container:{name}").replace(' lethe "$@"', f' {one.image} "$@"')
+    docker("run", "-d", "--name", name, one.image)
+    retry(lambda: docker("exec", name, "lethectl", "health", "--ready") or True, PATIENCE, "it is ready")
+    docker("exec", name, "lethectl", "send", "2/room", "secret", "--from-uid", "ann")
+    with folder_for_proofs() as (folder, _, as_owner):
+        text = one.sh(as_owner + function + commands_of("Save the keys", "Erase a person"), PROOFS=folder)
+        check("VALID: 1 message was erased" in text, text)
+        equal(sorted(os.listdir(folder)), PROOF_FILES, "the files on this machine")
+    docker("rm", "-f", "-v", name)
+
+
+def proof_outlives_the_volumes(one):
+    """an erasure by README.md leaves its files with the user; they check it after a lost volume, and after `down -v`"""
+    with folder_for_proofs() as (folder, owner, as_owner):
+
+        def as_user(script):
+            start = f'cd "{os.path.dirname(COMPOSE_FILE)}"\n{as_owner}{commands_of("Choose a folder")}'
+            return one.sh(start + script, PROOFS=folder)
+
+        as_user(commands_of("Save the keys") + SEND_SECRET)
+        text = as_user("docker compose run --rm -T lethectl erase ann --file 4712.json --yes || echo refused")
+        check("refused" in text and "4712.json.salt" in text, f"an erasure without the folder: {text}")
+
+        text = as_user(commands_of("Erase a person"))
+        check("VALID: 1 message was erased" in text, text)
+        equal(sorted(os.listdir(folder)), PROOF_FILES, "the files on this machine")
+        equal(os.stat(os.path.join(folder, "4712.json.salt")).st_uid, owner, "the owner of the salt")
+        for node in NODES:
+            found = one.compose("exec", "-T", f"node{node}", "find", "/var/lib/lethe", "-name", "4712*")
+            equal(found, "", f"the files in the volume of node {node}")
+
+        one.remove_volume(1)
+        one.follow_readme("A lost volume")
+        one.wait_ready(NODES)
+        text = as_user(
+            commands_of("Save the keys") + SEND_SECRET + commands_of("Erase a person").replace("4712", "4713")
+        )
+        check("VALID: 1 message was erased" in text, text)
+
+        one.compose("down", "--volumes")
+        text = as_user(commands_of("Check a certificate"))
+        check("VALID: 1 message was erased" in text, text)
+
+
 def ask_prometheus(one, path):
     return ask(one.prometheus_port, "GET", "/api/v1/" + path, expect=200).json["data"]
 
@@ -658,6 +729,7 @@ TESTS = [
     image_is_sane,
     runs_read_only,
     refuses_to_be_open,
+    single_container_erases,
     starts_with_one_command,
     starts_in_any_order,
     all_become_healthy,
@@ -676,6 +748,7 @@ TESTS = [
     waits_after_two_lost_volumes,
     saves_and_restores,
     restored_node_yields,
+    proof_outlives_the_volumes,
 ]
 
 
