@@ -12,7 +12,7 @@ docker: ## build the container image (BASE= TAG=)
 	$(Q)docker build --build-arg BASE=$(BASE) --build-arg VERSION=$(VERSION) \
 	    --build-arg REVISION=$(REVISION) -t $(TAG) .
 
-docker-check: $(BUILD)/bin/lethe-bench kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
+docker-check: $(BUILD)/bin/lethe-bench $(BUILD)/bin/lethectl kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
 	$(Q)$(RUN_SUITE).system.docker.run
 
 kubernetes-check: ## decode conf/kubernetes with the types of Kubernetes; skipped without Go

@@ -11,7 +11,7 @@ import ssl
 import sys
 import tempfile
 
-from tests.lib import ROOT, Connection, Skip, background, check, equal, free_port, retry, run
+from tests.lib import BIN, ROOT, Connection, Skip, background, check, equal, free_port, retry, run
 from tests.system.kubernetes.run import MANIFESTS, load
 from tests.system.ops.offsite import build_s3_server
 
@@ -112,6 +112,17 @@ def pods_start_in_any_order(one):
     check("3: 3 ready" in text, text)
     log = docker("logs", one.container("lethe-0"))
     check("suspicious" not in log and "other users" not in log and "total_mib=512" in log, log)
+
+
+def erasure_is_saved_outside(one):
+    """the commands of 'Erase a person' leave their files on your machine, and none in a volume"""
+    body = {"payload": "secret", "from_uid": "ann", "client_msg_no": "secret"}
+    retry(lambda: one.call(1, "POST", "/v1/channels/2/erased/messages", body)[0] in (200, 201), PATIENCE, "a send")
+    # The published port stands in for `kubectl port-forward`.
+    script = commands("Erase a person")[0].replace(":5001", f":{one.ports['lethe-0']}")
+    text = one.sh(script, HOME=str(one.folder), PATH=f"{BIN}:{os.environ['PATH']}")
+    check("VALID: 1 message was erased" in text, text)
+    equal([path.parent.name for path in one.folder.rglob("4712.json*")], ["proofs"] * 2, "the folders of the files")
 
 
 def pods_are_updated(one):
@@ -223,6 +234,7 @@ def jobs_save_and_restore(one):
 
 TESTS = [
     pods_start_in_any_order,
+    erasure_is_saved_outside,
     pods_are_updated,
     pods_read_new_secrets,
     pod_loses_its_volume,
