@@ -37,7 +37,7 @@ ALONE = {
     ",https://db2.example.org:5001,https://db3.example.org:5001": "",
 }
 DEFAULT_NAME = {"make-certs certs orders": "make-certs certs lethe"}
-CLONE = f"/home/{YOU}/lethe"
+CLONE = f"~{YOU}/lethe"
 
 
 def erase(site, person):
@@ -164,7 +164,7 @@ def grow_that_node(site):
     site.start("db2", "db3")
     site.follow(PAGE, replaced=DEFAULT_NAME, before=LAST_SECTION)
     check_serves(site)
-    site.as_you(f"scp 'root@db1.example.org:{CLONE}/before.json*' .")
+    site.as_you(f"ssh root@db1.example.org 'cd {CLONE} && tar -c before.json*' | tar -x")
     check_valid(site, "before", "keys-1-replica.txt")
 
 
