@@ -306,10 +306,11 @@ int ctl_run_replicas_set(struct ctl *ctl)
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_change(ctl, &change);
     if (code == CTL_OK && !ctl->flags.is_dry_run)
-        ctl_print_stderr("Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
-                         "Keep a copy of your file of keys for earlier certificates. Then append 'lethectl certificate "
-                         "keys' to it.\n",
-                         (unsigned long long)count);
+        ctl_print_stderr(
+            "Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
+            "Keep a copy of your file of keys for earlier certificates. With more replicas than before, append "
+            "'lethectl certificate keys' to the file. With fewer, begin a new one.\n",
+            (unsigned long long)count);
     return code;
 }
 
