@@ -152,7 +152,7 @@ def add_true_ones(vectors):
 
 
 def add_salts(vectors):
-    vectors.section("Salts. One with a further line would make the erasure of a user look like that of all users")
+    vectors.section("Salts. A further line could hide the user of an erasure")
     salt = vectors.read("prefix.json.salt")
     for verdict, name, content, names in (
         ("valid", "salt-from-windows", "\ufeff" + salt.replace("\n", "\r\n\r\n"), "--from-uid eve"),
