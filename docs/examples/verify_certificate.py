@@ -20,6 +20,7 @@ SUBJECTS = {"lethe-certificate-1": "delete", "lethe-job-certificate-1": "job"}
 ADDED_BY_ISSUER = ("total", "members", "consumers", "issued_by", "public_key", "signature")
 KEY = r"MCowBQYDK2VwAyEA[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]="
 SIGNATURE = r"[A-Za-z0-9+/]{85}[AQgw]=="
+BLANKS = " \t\r\n"
 NUMBER = r"(0|[1-9][0-9]{0,18})"
 
 
@@ -69,12 +70,13 @@ def check_depth(value, depth=0):
 
 def read_document(data):
     """Returns the document, and its `job` or `delete`."""
-    slip = "the file does not begin with '{': it is no certificate, or not in UTF-8"
-    require(re.match(rb"(\xef\xbb\xbf)?[ \t\r\n]*{", data), slip, Unchecked)
+    text = data.decode("utf-8-sig", errors="surrogateescape")  # it turns bytes that are not UTF-8 into surrogates
+    require(not re.search("[\0\udc80-\udcff]", text), "the file is not text in UTF-8", Unchecked)
+    require(text.lstrip(BLANKS).startswith("{"), "the file does not begin with '{', so it is no certificate", Unchecked)
 
     numbers = {"parse_int": read_number, "parse_float": read_number, "parse_constant": read_number}
     try:
-        document = json.loads(data.decode("utf-8-sig"), object_pairs_hook=read_object, **numbers)
+        document = json.loads(text, object_pairs_hook=read_object, **numbers)
         check_depth(document)
         canonical(document)  # refuses half of a surrogate pair
     except (ValueError, RecursionError) as error:
@@ -207,12 +209,17 @@ def check_total(document, slots):
 # Step 6: check the names
 
 
+def read_users(path):
+    lines = pathlib.Path(path).read_bytes().decode().removesuffix("\n").split("\n")
+    users = [line.removeprefix("\ufeff").removesuffix("\r") for line in lines]
+    if not all(matches(user, "[^\0-\x1f]+") and user == user.strip(" ") for user in users):
+        raise ValueError(f"a line of {path} is empty, has a control character, or begins or ends with a space")
+    return users
+
+
 def read_names(arguments):
     """Returns the lines for the names on the command line, in the order in which they are hashed."""
-    users = [] if arguments.from_uid is None else [arguments.from_uid]
-    if arguments.from_uids is not None:
-        users = pathlib.Path(arguments.from_uids).read_text(encoding="utf-8").removesuffix("\n").split("\n")
-
+    users = [arguments.from_uid] if arguments.from_uids is None else read_users(arguments.from_uids)
     names = [("from_uid", user) for user in sorted(set(users))]
     names += [("channel_id", arguments.channel_id), ("channel_prefix", arguments.channel_prefix)]
     if not all(name is None or matches(name, ".+") for _, name in names):
@@ -222,11 +229,11 @@ def read_names(arguments):
 
 def check_names(job, names, arguments):
     require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
-    if arguments.channel_prefix is None and job.get("channel_prefix"):
+    if arguments.channel_prefix is None and matches(job.get("channel_prefix"), "(?s).+"):
         names = [*names, f"channel_prefix={job['channel_prefix']}"]
 
     # Any other text could hide a condition of the job, such as its user.
-    salt = pathlib.Path(arguments.certificate + ".salt").read_text(encoding="utf-8-sig").strip()
+    salt = pathlib.Path(arguments.certificate + ".salt").read_bytes().decode("utf-8-sig").strip(BLANKS)
     if not matches(salt, "[0-9a-f]{32}"):
         raise ValueError("the file of the salt must have only 32 hex digits")
 
@@ -240,6 +247,7 @@ def check_names(job, names, arguments):
 
 def read_keys(text, cluster):
     """Returns (replicas, node, key, name) for each line of the cluster."""
+    require("\0" not in text, "the file of keys has a zero byte: some of it may be in UTF-16", Unchecked)
     rows = set()
     for number, line in enumerate(text.split("\n"), 1):
         words = re.findall(r"[^ \t\r]+", line.removeprefix("\ufeff"))
@@ -252,6 +260,7 @@ def read_keys(text, cluster):
 
 
 def check_keys(document, slots, rows):
+    """Returns the number of replicas."""
     saved = {(node, key) for _, node, key, _ in rows}
     signers = [(item["member"]["node"], item["public_key"]) for item in document["members"]]
     for node, key in [(document["issued_by"], document["public_key"]), *signers]:
@@ -267,10 +276,10 @@ def check_keys(document, slots, rows):
         reason = f"the cluster has had {replicas} replicas, and only {count} signed"
         advice = "If you got the certificate while it had fewer, use only the lines with that number of REPLICAS"
         require(count > replicas // 2, f"{reason}. {advice}", Unchecked)
+    return replicas
 
 
 def check(arguments, names):
-    """Returns the document if it is valid."""
     data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
     document, subject = read_document(data)
     is_job = SUBJECTS[document["format"]] == "job"
@@ -285,16 +294,20 @@ def check(arguments, names):
 
     if names:
         check_names(subject if is_job else None, names, arguments)
-    check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
-    return document
+    replicas = check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
+    print_valid(
+        document, names, f"at least {replicas // 2 + 1} of the {replicas} replicas of cluster {subject['cluster']}"
+    )
 
 
-def print_valid(document, names):
+def print_valid(document, names, signers):
     if document.get("total", {}).get("messages") == 0:
         print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
-    print("VALID: a majority of the replicas has signed what follows.")
-    if "total" in document:
-        print("It is for exactly:" if names else "No names were given, so it is not known whom it is for.", *names)
+    print(f"VALID: {signers} have signed what follows.")
+    if names:
+        print(f"The names fit: {json.dumps(names)}. The other conditions of the erasure are in 'job'.")
+    elif "total" in document:
+        print("No names were given, so it is not known whom it is for.")
 
     signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
     print(json.dumps(signed, indent=2))
@@ -324,8 +337,7 @@ def main():
 
     sys.stdout.reconfigure(errors="backslashreplace")
     try:
-        names = read_names(arguments)
-        print_valid(check(arguments, names), names)
+        check(arguments, read_names(arguments))
     except (Forged, OtherNames, Unchecked) as verdict:
         print(f"{verdict.heading}: {verdict}.")
         return verdict.code

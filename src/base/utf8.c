@@ -118,3 +118,9 @@ void utf8_append_escaped(struct buf *out, struct bytes text)
             buf_printf(out, "\\u%04x", (unsigned)code);
     }
 }
+
+struct bytes utf8_skip_mark(struct bytes text)
+{
+    const struct bytes mark = bytes_of_string("\xef\xbb\xbf");
+    return bytes_has_prefix(text, mark) ? bytes_of(text.data + mark.len, text.len - mark.len) : text;
+}

@@ -8,6 +8,8 @@
 #include "base/bytes.h"
 
 bool utf8_is_valid(struct bytes bytes);
+/* Returns text without the byte order mark that editors on Windows put before it. */
+struct bytes utf8_skip_mark(struct bytes text);
 /* Replaces each byte that is not part of a valid character with '?'. */
 void utf8_repair(uint8_t *data, size_t len);
 /* True if bytes are valid UTF-8 and contain a C0 or C1 control character or DEL. */

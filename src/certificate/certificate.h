@@ -141,11 +141,13 @@ MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena,
                                      struct why *why);
 /* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's replicas.
  * `saved` is the output of `lethectl certificate keys`, once or many times, and may also have other clusters.
+ * *ret_replicas is the number of replicas that it has assumed.
  *
  * An error does not mean that the certificate is forged: the keys may be of another time. `why` says what is missing.
  *
  * Errors: ERR_NOT_FOUND   a key is missing, or too few have signed
  *         ERR_BAD_FORMAT  a line of this cluster cannot be read */
-MUST_USE enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, struct why *why);
+MUST_USE enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved,
+                                         uint64_t *ret_replicas, struct why *why);
 
 #endif

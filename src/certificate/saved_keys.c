@@ -3,6 +3,7 @@
  * saved text is: CLUSTER REPLICAS NODE KEY NAME. */
 #include <string.h>
 
+#include "base/utf8.h"
 #include "certificate/certificate.h"
 #include "certificate/words.h"
 #include "text/number.h"
@@ -79,8 +80,12 @@ static void add_line(struct saved_keys *keys, const struct saved_key *line, stru
 static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
                           struct why *why)
 {
+    /* Windows PowerShell 5 appends in UTF-16. Those lines would be skipped, and with them a growth. */
+    if (words_have_zero(text))
+        return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
+
     for (size_t number = 1; text.len > 0; number++) {
-        struct bytes line = words_skip_mark(words_take(&text, '\n'));
+        struct bytes line = utf8_skip_mark(words_take(&text, '\n'));
         if (!bytes_is_equal(take_word(&line), bytes_of_string(cluster)))
             continue;
 
@@ -173,7 +178,8 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
                    most, signers, fewer, fewer);
 }
 
-enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, struct why *why)
+enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, uint64_t *ret_replicas,
+                                struct why *why)
 {
     struct saved_keys keys = {0};
     struct arena arena;
@@ -189,6 +195,7 @@ enum err certificate_check_keys(const struct certificate *certificate, struct by
 
     if (err == OK)
         err = check_majority(count_signers(certificate, &keys), &keys, why);
+    *ret_replicas = keys.replicas;
     arena_done(&arena);
     return err;
 }

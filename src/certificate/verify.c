@@ -3,6 +3,7 @@
  * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have. */
 #include <string.h>
 
+#include "base/utf8.h"
 #include "certificate/document.h"
 #include "certificate/key.h"
 #include "certificate/words.h"
@@ -123,7 +124,7 @@ static enum err check_total(const struct jvalue *document, const struct certific
     return is_right ? OK : why_set(why, ERR_BAD_FORMAT, "'total' does not follow from what the members have signed");
 }
 
-/* Any other file is a slip, and must not be called a forgery: it is empty, in UTF-16, or the file of keys. */
+/* Any other file is a slip, and must not be called a forgery: it is empty, or the file of keys. */
 static bool begins_with_brace(struct bytes text)
 {
     static const char blanks[] = {' ', '\t', '\r', '\n'};
@@ -137,10 +138,11 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
 {
     if (text.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
-    text = words_skip_mark(text);
+    text = utf8_skip_mark(text);
+    if (!utf8_is_valid(text) || words_have_zero(text))
+        return why_set(why, ERR_NOT_SUPPORTED, "the file is not text in UTF-8");
     if (!begins_with_brace(text))
-        return why_set(why, ERR_NOT_SUPPORTED,
-                       "the file does not begin with '{': it is no certificate, or not in UTF-8");
+        return why_set(why, ERR_NOT_SUPPORTED, "the file does not begin with '{', so it is no certificate");
 
     const struct jvalue *document;
     struct why fault = {.err = OK};

@@ -31,11 +31,10 @@ static inline size_t words_count(struct bytes text, char separator)
     return count;
 }
 
-/* Returns text without the byte order mark that editors on Windows put before it. */
-static inline struct bytes words_skip_mark(struct bytes text)
+/* Whether text has a zero byte, as every text in UTF-16 has. */
+static inline bool words_have_zero(struct bytes text)
 {
-    const struct bytes mark = bytes_of_string("\xef\xbb\xbf");
-    return bytes_has_prefix(text, mark) ? bytes_of(text.data + mark.len, text.len - mark.len) : text;
+    return text.len > 0 && memchr(text.data, '\0', text.len) != NULL;
 }
 
 #endif

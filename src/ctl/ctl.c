@@ -5,6 +5,7 @@
 #include "ctl/help.h"
 
 #include "base/alloc.h"
+#include "base/utf8.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,6 +60,11 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
 static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command, int count,
                      char **words)
 {
+    /* JSON cannot carry other bytes. Replacing them would turn one name into another, and erase the wrong user. */
+    for (int i = 0; i < count; i++)
+        if (!utf8_is_valid(bytes_of_string(words[i])))
+            return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
+
     struct why why = {0};
     const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
     struct flag_words found = {.items = ctl->words, .max = CTL_WORDS_MAX};

@@ -59,7 +59,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("channel-type", 0, NUMBER, &flags->channel_type, "N", "only in channels of this type", .max = 255, .is_given = &flags->has_channel_type),
         FLAG("channel-prefix", 0, TEXT, &flags->channel_prefix, "TEXT", "only in channels whose id starts with TEXT"),
         FLAG("channel-id", 0, TEXT, &flags->channel_id, "ID", "only in channels with exactly this id"),
-        FLAG("from-uids", 0, TEXT, &flags->users_file, "FILE", "only messages of the users in FILE, one in each line"),
+        FLAG("from-uids", 0, TEXT, &flags->users_file, "FILE", "only messages of the users in FILE, one in each line, in UTF-8"),
         FLAG("forget-channels", 0, SWITCH, &flags->is_forgetting, NULL, "also remove the channels that are left empty, with their names and limits"),
         FLAG("block", 0, SWITCH, &flags->is_blocking, NULL, "also refuse new messages of the user, until user unblock"),
         FLAG("clamp", 0, SWITCH, &flags->is_clamped, NULL, "allow a range to end after the last message"),

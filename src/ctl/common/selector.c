@@ -2,22 +2,60 @@
 /* Builds a selector, the JSON conditions that choose messages in many channels, from flags. `erase`, `certificate
  * verify` and the `messages ...` commands use it. */
 #include "base/selection.h"
+#include "base/utf8.h"
 #include "ctl/common/command.h"
 #include "sys/file.h"
 
-/* Reads user names, one per line, into a JSON array. An empty file gives an empty array, which the server refuses. */
+/* Returns a line without what editors on Windows add: a byte order mark before it, and a carriage return after it. */
+static struct bytes name_in(struct bytes line)
+{
+    line = utf8_skip_mark(line);
+    if (line.len > 0 && line.data[line.len - 1] == '\r')
+        line.len--;
+    return line;
+}
+
+/* Says why a line cannot be a name, or returns NULL. An erasure would find nothing for a name with an invisible mistake,
+ * and would not say so, because the other names of the list match. */
+static const char *find_mistake(struct bytes name)
+{
+    if (name.len == 0)
+        return "is empty";
+    if (!utf8_is_valid(name))
+        return "is not in UTF-8";
+    for (size_t i = 0; i < name.len; i++)
+        if (name.data[i] < ' ')
+            return "has a control character";
+    if (name.data[0] == ' ' || name.data[name.len - 1] == ' ')
+        return "begins or ends with a space";
+    return NULL;
+}
+
+/* Reads user names, one per line, into a JSON array. */
 static int read_users(const char *path, json_t **ret_users)
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
     int code = CTL_OK;
-    if (file_read(path, SELECTION_USERS_MAX_BYTES + 1, &text, &why) != OK)
+    if (file_read(path, 2 * SELECTION_USERS_MAX_BYTES, &text, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    else
-        *ret_users = json_array();
-    for (struct bytes lines = buf_bytes(&text), name; code == CTL_OK && selection_next_user(&lines, &name);)
-        json_array_append_new(*ret_users, jtree_bytes(name));
+    else if (text.len == 0)
+        code = ctl_fail(CTL_USAGE, "%s names no user", path);
+
+    json_t *users = json_array();
+    for (struct bytes lines = buf_bytes(&text), line; code == CTL_OK && selection_next_user(&lines, &line);) {
+        const char *mistake = find_mistake(name_in(line));
+        if (mistake != NULL)
+            code = ctl_fail(CTL_USAGE, "%s: line %zu %s", path, json_array_size(users) + 1, mistake);
+        else
+            json_array_append_new(users, jtree_bytes(name_in(line)));
+    }
     buf_done(&text);
+
+    if (code == CTL_OK)
+        *ret_users = users;
+    else
+        json_decref(users);
     return code;
 }
 

@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "base/utf8.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
 #include "ctl/deletes/summary.h"
@@ -104,14 +105,19 @@ static struct bytes join_users(const json_t *users, struct arena *arena)
     return count == 0 ? BYTES_NONE : selection_join_users(names, count, arena);
 }
 
+static bool is_blank(uint8_t c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
 /* Returns text without what an editor adds: a byte order mark, and white space at both ends. */
 static struct bytes trim(struct bytes text)
 {
-    const struct bytes mark = bytes_of_string("\xef\xbb\xbf");
-    size_t from = bytes_has_prefix(text, mark) ? mark.len : 0, to = text.len;
-    while (from < to && text.data[from] <= ' ')
+    text = utf8_skip_mark(text);
+    size_t from = 0, to = text.len;
+    while (from < to && is_blank(text.data[from]))
         from++;
-    while (from < to && text.data[to - 1] <= ' ')
+    while (from < to && is_blank(text.data[to - 1]))
         to--;
     return from == to ? BYTES_NONE : bytes_of(text.data + from, to - from);
 }
@@ -200,6 +206,7 @@ struct finding {
     bool is_read;   /* `certificate` is set, and its signatures fit its keys */
     struct certificate certificate;
     const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
+    uint64_t replicas;             /* of the cluster, by the saved keys */
 };
 
 static void conclude(struct finding *finding, enum verdict verdict, const char *reason)
@@ -250,7 +257,7 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
 static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cluster, struct finding *finding)
 {
     if (ctl->flags.keys != NULL) {
-        if (certificate_check_keys(&finding->certificate, keys, &finding->why) != OK)
+        if (certificate_check_keys(&finding->certificate, keys, &finding->replicas, &finding->why) != OK)
             finding->verdict = VERDICT_UNCHECKED;
     } else if (!is_from_cluster) {
         conclude(finding, VERDICT_UNCHECKED,
@@ -285,6 +292,18 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     buf_append_string(out, ".\n");
 }
 
+/* A file of keys can have several clusters, and a forger would choose the smallest. So the reader must see which it is. */
+static void append_signers(const struct ctl *ctl, const struct finding *finding, struct buf *out)
+{
+    if (ctl->flags.keys == NULL) {
+        buf_append_string(out, "\nThe keys were not compared with saved ones.\n");
+        return;
+    }
+    buf_printf(out, "\nCluster %s has signed this with saved keys: at least %llu of its %s.\n",
+               finding->certificate.parts[0].statement.cluster, (unsigned long long)(finding->replicas / 2 + 1),
+               client_plural(finding->replicas, "replica").text);
+}
+
 static int print_finding(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
@@ -298,10 +317,7 @@ static int print_finding(const struct ctl *ctl, const struct finding *finding)
     }
     if (is_shown(ctl, finding)) {
         summary_append(certificate, finding->named, &out);
-        buf_append_string(&out,
-                          ctl->flags.keys != NULL
-                              ? "\nA majority of the replicas has signed this, with keys that were saved before.\n"
-                              : "\nThe keys were not compared with saved ones.\n");
+        append_signers(ctl, finding, &out);
         summary_append_consumers(certificate, &out);
     }
 
@@ -348,8 +364,6 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
     struct why why = {.text = ""};
     if (file != NULL && file_read(file, KEYS_MAX_BYTES, keys, &why) != OK)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
-    if (keys->len > 0 && keys->data[0] == '{')
-        return ctl_fail(CTL_USAGE, "%s is JSON: save the output of 'certificate keys' without -o", file);
     return CTL_OK;
 }
 

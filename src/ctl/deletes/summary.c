@@ -68,7 +68,8 @@ static void print_users(const struct certificate_job *job, const struct selectio
     } else {
         for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
             client_append_plain(name, out);
-            buf_append_string(out, users.len > 0 ? ", " : "");
+            if (users.len > 0) /* a name can have a comma */
+                begin_line("", out);
         }
     }
 }

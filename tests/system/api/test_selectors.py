@@ -225,6 +225,6 @@ def test_lethectl(_daemon):
         check(ctl("delete", *flags, "--yes").startswith("deleted 2 messages on all nodes"), "the job")
         check(ctl("count", "--all").startswith("13 messages"), "what is left")
         os.truncate(users, 0)
-        for wrong in ([], ["--from-uids", users, "--channel-type", "2"]):
-            ctl("delete", "--yes", *wrong, expect=1)
+        ctl("delete", "--yes", expect=1)
+        ctl("delete", "--yes", "--from-uids", users, "--channel-type", "2", expect=2)
         ctl("delete", "--yes", "--from-uid", "", "--channel-type", "2", expect=2)

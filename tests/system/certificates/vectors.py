@@ -151,6 +151,21 @@ def add_true_ones(vectors):
         vectors.expect(verdict, f"{name}.json", names=names)
 
 
+def add_lists_of_users(vectors):
+    vectors.section("Files of users")
+    users = vectors.read("two-users.txt")
+    for verdict, name, content in (
+        ("valid", "from-windows", "\ufeff" + users.replace("\n", "\r\n")),
+        ("valid", "repeated", users + users.rstrip()),
+        ("no-verdict", "in-latin-1", users.encode("latin-1")),
+        ("no-verdict", "in-utf-16", users.encode("utf-16-le")),
+        ("no-verdict", "with-a-space", users.replace("\n", " \n")),
+        ("no-verdict", "with-an-empty-line", users + "\n"),
+        ("no-verdict", "empty", ""),
+    ):
+        vectors.expect(verdict, "two-users.json", names="--from-uids " + vectors.write(f"users-{name}.txt", content))
+
+
 def add_salts(vectors):
     vectors.section("Salts. A further line could hide the user of an erasure")
     salt = vectors.read("prefix.json.salt")
@@ -175,7 +190,10 @@ def add_spellings(vectors):
 def add_other_files(vectors):
     vectors.section("Files that a program cannot judge")
     vectors.add("cannot-be-checked", "in-utf-16", vectors.read("job.json").encode("utf-16"))
+    vectors.add("cannot-be-checked", "in-utf-16-without-a-mark", vectors.read("job.json").encode("utf-16-le"))
+    vectors.add("cannot-be-checked", "in-latin-1", vectors.read("job.json").encode("latin-1", errors="replace"))
     vectors.add("cannot-be-checked", "empty", "")
+    vectors.expect("cannot-be-checked", "keys.txt", "job.json")
     for verdict, lists in (("cannot-be-checked", 15), ("forged", 16)):
         later = f'{{"format": "lethe-certificate-99", "deep": {"[" * lists}1{"]" * lists}}}'
         vectors.add(verdict, f"later-format-with-{lists}-lists", later)
@@ -282,6 +300,9 @@ def add_forgeries_with_one_key(vectors):
     ):
         vectors.add("cannot-be-checked", name, forgery)
 
+    mixed = vectors.read("keys-before-growth.txt").encode() + vectors.read("keys-after-growth.txt").encode("utf-16-le")
+    vectors.expect("cannot-be-checked", "only-voter.json", vectors.write("keys-partly-in-utf-16.txt", mixed))
+
     # A single node has no name until its cluster grows.
     keys = vectors.read("keys-after-growth.txt").replace("db3", "-") + vectors.read("keys.txt")
     vectors.expect("cannot-be-checked", "old-and-new-key-of-db3.json", vectors.write("keys-renamed.txt", keys))
@@ -294,6 +315,7 @@ def make(folder):
 
         vectors = Vectors(folder, keys)
         add_true_ones(vectors)
+        add_lists_of_users(vectors)
         add_salts(vectors)
         add_spellings(vectors)
         add_other_files(vectors)

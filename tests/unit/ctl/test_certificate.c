@@ -189,6 +189,9 @@ START_TEST(verify_checks_the_names_of_a_job)
     ck_assert(probe_said(&probe, "Whose:       ann\n"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "anne"),
                      CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "M\xfcller"),
+                     CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "erase", "M\xfcller", "--dry-run"), CTL_USAGE);
     const char *hides_user = SALT "\nfrom_uid=ann";
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", hides_user), CTL_USAGE);
     ck_assert_int_eq(
