@@ -164,19 +164,21 @@ static int judge_by_list(X509_CRL *list, X509 *certificate, X509 *authority)
     return X509_CRL_get0_by_cert(list, &entry, certificate) == 1 ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
 }
 
-/* Judges the first certificate of a verified chain by all revocation lists in the store of `check`. OpenSSL's own check
+/* Judges each certificate of a verified chain by all revocation lists in the store of `check`. OpenSSL's own check
  * selects a single list, by the name of the authority. While an authority is replaced by one with the same name, that can
  * be the list of the other one. */
 static int judge_by_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
 {
-    X509 *certificate = sk_X509_value(chain, 0);
-    X509 *authority = sk_X509_num(chain) > 1 ? sk_X509_value(chain, 1) : certificate;
-    STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(check, X509_get_issuer_name(certificate));
+    int fault = X509_V_OK, count = sk_X509_num(chain);
+    for (int at = 0; at < count && fault == X509_V_OK; at++) {
+        X509 *certificate = sk_X509_value(chain, at);
+        X509 *authority = sk_X509_value(chain, MIN(at + 1, count - 1)); /* the last one has signed itself */
+        STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(check, X509_get_issuer_name(certificate));
 
-    int fault = X509_V_OK;
-    for (int i = 0; i < sk_X509_CRL_num(lists) && fault == X509_V_OK; i++)
-        fault = judge_by_list(sk_X509_CRL_value(lists, i), certificate, authority);
-    sk_X509_CRL_pop_free(lists, X509_CRL_free);
+        for (int i = 0; i < sk_X509_CRL_num(lists) && fault == X509_V_OK; i++)
+            fault = judge_by_list(sk_X509_CRL_value(lists, i), certificate, authority);
+        sk_X509_CRL_pop_free(lists, X509_CRL_free);
+    }
     return fault;
 }
 
