@@ -50,8 +50,18 @@ static enum err read_token(char *ret_token, size_t size, struct why *why)
     return OK;
 }
 
+/* Says so if the name has older secrets in the text of a valid file. Its owner may think that they are replaced, or may have
+ * used the name of another application. */
+static void warn_of_old_secrets(const char *path, struct bytes text, const char *name)
+{
+    struct buf kept = BUF_INIT;
+    if (tokens_drop_old_secrets(path, text, name, &kept, NULL) == OK && kept.len < text.len)
+        fprintf(stderr, "lethed token: '%s' has an older secret, which stays valid until --revoke-old\n", name);
+    buf_done(&kept);
+}
+
 /* Adds a line to the file, unless the result would be invalid. */
-static enum err add_line(const char *path, struct bytes line, struct why *why)
+static enum err add_line(const char *path, const char *name, struct bytes line, struct why *why)
 {
     struct buf text = BUF_INIT;
     struct tokens *tokens = NULL;
@@ -63,6 +73,8 @@ static enum err add_line(const char *path, struct bytes line, struct why *why)
         err = tokens_parse(path, buf_bytes(&text), &tokens, why);
     if (err == OK)
         err = file_write_atomic(path, buf_bytes(&text), 0600, why);
+    if (err == OK)
+        warn_of_old_secrets(path, buf_bytes(&text), name);
     tokens_free(tokens);
     buf_done(&text);
     return err;
@@ -82,7 +94,7 @@ static enum err create(const struct token_options *options, struct why *why)
     }
 
     if (err == OK && options->file != NULL)
-        err = add_line(options->file, buf_bytes(&line), why);
+        err = add_line(options->file, options->name, buf_bytes(&line), why);
     if (err == OK && options->file == NULL && fwrite(line.data, 1, line.len, stdout) != line.len)
         err = why_set(why, ERR_IO, "cannot write to standard output");
     buf_done(&line);

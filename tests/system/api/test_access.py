@@ -222,6 +222,11 @@ def revoke_old(name, file):
     return run([LETHED, "token", "--name", name, "--file", file, "--revoke-old"], may_fail=True)
 
 
+def test_a_second_secret_is_announced(daemon):
+    words = [LETHED, "token", "--name", "app", "--roles", "read", "--file", os.path.join(daemon.directory, "twice")]
+    equal(["has an older secret" in run(words)[2] for _ in range(2)], [False, True])
+
+
 def open_tail(daemon, token):
     """Returns the stream after its status line."""
     with socket.create_connection(("127.0.0.1", daemon.port), 60) as link:
