@@ -30,6 +30,8 @@ static enum err check_identity(const struct config *now, const struct config *ne
                                                   CONFIG_OPTION_name};
     if (!is_same_directory(now->data_dir, next->data_dir))
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which is not the directory in use", next->data_dir);
+    if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
+        return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
     /* A node without members may change its name, and takes the rest from its data. */
     if (now->members_count == 0)
@@ -85,23 +87,32 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
+/* Two hosts can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. So a changed address must have a port of
+ * its own. */
+static enum err check_port_is_own(const struct listen_option *wanted, size_t at, struct why *why)
+{
+    unsigned long port = port_of(wanted[at].address);
+    for (size_t i = 0; i < LISTEN_OPTIONS; i++)
+        if (i != at && port != 0 && port_of(wanted[i].address) == port)
+            return why_set(why, ERR_BAD_CONFIG, "'%s' has the same port as '%s'", wanted[at].key, wanted[i].key);
+    return OK;
+}
+
 static enum err check_addresses(const struct config *now, const struct config *next, struct why *why)
 {
     struct listen_option in_use[LISTEN_OPTIONS], wanted[LISTEN_OPTIONS];
     get_listen_options(now, in_use);
     get_listen_options(next, wanted);
 
-    for (size_t i = 0; i < LISTEN_OPTIONS; i++) {
-        for (size_t k = 0; k < i; k++)
-            if (port_of(wanted[i].address) != 0 && strcmp(wanted[i].address, wanted[k].address) == 0)
-                return why_set(why, ERR_BAD_CONFIG, "'%s' is the same as '%s'", wanted[i].key, wanted[k].key);
-
-        bool is_new = wanted[i].address[0] != '\0' && strcmp(wanted[i].address, in_use[i].address) != 0;
-        enum err err = is_new ? try_listen(wanted[i], in_use, why) : OK;
-        if (err != OK)
-            return err;
+    enum err err = OK;
+    for (size_t i = 0; i < LISTEN_OPTIONS && err == OK; i++) {
+        if (wanted[i].address[0] == '\0' || strcmp(wanted[i].address, in_use[i].address) == 0)
+            continue;
+        err = check_port_is_own(wanted, i, why);
+        if (err == OK)
+            err = try_listen(wanted[i], in_use, why);
     }
-    return OK;
+    return err;
 }
 
 /* ---- the check ----------------------------------------------------------------------------------- */

@@ -64,7 +64,7 @@ def faults_of(node, certs, taken_address):
         (configured(node, "cluster.members", []), "'cluster.members' has become empty"),
         (configured(node, "node.data_dir", str(certs)), "not the directory in use"),
         (configured(node, "http.admin_listen", taken_address), "'http.admin_listen': cannot listen"),
-        (configured(node, "http.admin_listen", node.address), "is the same as 'http.listen'"),
+        (configured(node, "http.admin_listen", f"0.0.0.0:{node.port}"), "has the same port as 'http.listen'"),
     ]
 
 
