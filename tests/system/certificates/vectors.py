@@ -113,7 +113,7 @@ class Vectors:
         self.expect(verdict, self.write(f"{name}.json", content))
 
     def copy_of(self, name):
-        """Returns a true certificate as it is on a good day: all three nodes state all slots, and one consumer is pending.
+        """Returns a true certificate in which all three nodes state all slots, and one consumer is pending.
 
         The original may lack what a slow node did not know yet. The owners of the keys add that."""
         forgery = Forgery(json.loads(self.read(f"{name}.json")), self.keys)
