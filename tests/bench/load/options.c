@@ -267,7 +267,9 @@ enum err bench_options_parse(struct bench_options *options, int argc, char *cons
     const char *words[1] = {NULL};
     struct flag_words found = {.items = words, .max = ARRAY_LEN(words)};
     set_defaults(options);
-    const struct flag rows[] = ROWS(options, &raw);
+    struct flag rows[] = ROWS(options, &raw);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        rows[i].last_wins = true; /* scripts vary a common command line by appending to it */
     enum bench_command command = BENCH_RUN;
     enum err err = flags_parse(rows, ARRAY_LEN(rows), argc - 1, argv + 1, &found, why);
     if (err == OK && (raw.is_help || raw.is_version)) {
