@@ -138,13 +138,14 @@ def test_commands_in_documents(cluster):
         "restore",
         "lose-a-volume",
         "lose-the-majority",
+        "one-to-three",
         "grow",
         "upgrade",
     )
     for path in (*(f"docs/guides/{name}.md" for name in guides), "docs/reference/alerts.md", "conf/compose/README.md"):
         with open(os.path.join(ROOT, path), encoding="utf-8") as file:
             text = file.read()
-        for words in re.findall(r"\blethectl ([a-z][^`;&#\n]*)", text):
+        for words in re.findall(r"(?<!=)\blethectl ([a-z][^`;&#\n]*)", text):
             usage = good(cluster, "help", *re.match(r"[a-z-]+( [a-z-]+)?", words)[0].split())
             check(usage.startswith("usage: "), f"{path}: lethectl {words[:60]}: no such command")
             for flag in re.findall(r" (--[a-z-]+)", words[:60]):
