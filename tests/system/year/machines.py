@@ -12,7 +12,7 @@ import re
 import shutil
 import ssl
 
-from tests.lib import LETHECTL, LETHED, ROOT, Failure, Node, check, free_port, run
+from tests.lib import LETHECTL, LETHED, ROOT, Failure, Node, check, free_port, run, wait_until
 from tests.lib.guides import YOURS, commands_of, in_terminal, places_of, stop_at_failure
 from tests.lib.proxy import Proxy
 
@@ -90,7 +90,12 @@ class Machine(Node):
             self.shut_down()
         if verb != "stop" and not self.is_running():
             self.turn_on()
+            wait_until(self.has_started, LIMIT_S, f"{self.name} has started")
         os.unlink(path)
+
+    def has_started(self):
+        """The real systemctl returns only then, because the unit has Type=notify."""
+        return not self.is_running() or "lethed: serving" in self.log_text(starts=1)
 
 
 class Site:
