@@ -338,17 +338,17 @@ START_TEST(a_revoked_authority_takes_its_certificates_with_it)
 {
     char *dir = unit_temp_dir();
     struct why why = {0};
-    run("scripts/make-certs %s/root c 2 >/dev/null && scripts/make-certs --revoke %s/root 2 >/dev/null", dir, dir);
+    run("scripts/make-certs %s/top c 2 >/dev/null && scripts/make-certs --revoke %s/top 2 >/dev/null", dir, dir);
     run("cd %s && mkdir middle && printf 'basicConstraints=critical,CA:true\\n' >extensions && "
         "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=middle -keyout middle/ca.key "
-        "2>/dev/null | openssl x509 -req -CA root/ca.crt -CAkey root/ca.key -extfile extensions -out middle/ca.crt "
-        "2>/dev/null && cp middle/ca.crt root/node-middle.crt",
+        "2>/dev/null | openssl x509 -req -CA top/ca.crt -CAkey top/ca.key -extfile extensions -out middle/ca.crt "
+        "2>/dev/null && cp middle/ca.crt top/node-middle.crt",
         dir);
     run("scripts/make-certs %s/middle c 1 >/dev/null", dir);
-    run("cd %s && cat middle/ca.crt >>middle/node-1.crt && cp root/ca.crt trusted && cp root/revoked.crl lists", dir);
+    run("cd %s && cat middle/ca.crt >>middle/node-1.crt && cp top/ca.crt trusted && cp top/revoked.crl lists", dir);
     ck_assert_str_eq(verdict_on(dir, "middle", "1", &why), "valid");
 
-    run("scripts/make-certs --revoke %s/root middle >/dev/null && cp %s/root/revoked.crl %s/lists", dir, dir, dir);
+    run("scripts/make-certs --revoke %s/top middle >/dev/null && cp %s/top/revoked.crl %s/lists", dir, dir, dir);
     ck_assert_str_eq(verdict_on(dir, "middle", "1", &why), "certificate revoked");
     free(dir);
 }
