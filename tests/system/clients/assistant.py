@@ -133,7 +133,8 @@ class User:
         return ask(port or self.site.port, method, path, text.encode(), self.headers, expect)
 
     def erase(self):
-        job = self.ask("DELETE", "/account").json["job_id"]
+        begun = self.ask("DELETE", "/account").json
+        job, self.proof = begun["job_id"], "/proof/{job_id}?salt={salt}".format(**begun)
         User(self.site).ask("GET", f"/erasure/{job}", expect=404)
         wait_until(lambda: self.ask("GET", f"/erasure/{job}").json["state"] != "running", PATIENCE, "the erasure")
         return self.ask("GET", f"/erasure/{job}").json
@@ -353,10 +354,8 @@ def test_a_legal_hold(site):
         page.shows("one", "1[stopped]", "two", "2")
     user.ask("DELETE", "/conversation/held", expect=423)
     report = user.erase()
-    check(
-        report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5,
-        report,
-    )
+    check(report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5, report)
+    user.ask("GET", user.proof, expect=423)
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
     user.ask("POST", "/ask/other", "three", expect=403)
 
@@ -395,12 +394,10 @@ def test_the_proof_has_all_that_its_check_needs(site):
     printed = run([LETHECTL, "certificate", "keys", "-s", site.node.address])[1]
     equal(keys.decode().split(), printed.split("\n", 1)[1].split())
 
-    job = user.ask("DELETE", "/account").json
-    wait_until(lambda: user.ask("GET", f"/erasure/{job['job_id']}").json["state"] == "erased", PATIENCE, "the erasure")
-    path = f"/proof/{job['job_id']}?salt={job['salt']}"
-    User(site).ask("GET", path, expect=404)
+    equal(user.erase()["state"], "erased")
+    User(site).ask("GET", user.proof, expect=404)
     for earlier_keys in (None, keys):
-        output = check_proof(user.ask("GET", path).body, earlier_keys)
+        output = check_proof(user.ask("GET", user.proof).body, earlier_keys)
         check(output.startswith("VALID"), output)
 
 
