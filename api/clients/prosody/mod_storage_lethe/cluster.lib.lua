@@ -2,8 +2,8 @@
 -- Sends requests to the nodes, and repeats them at the next node. All requests of this module are safe to repeat.
 --
 -- Prosody has one thread, and its modules expect storage to answer at once. So a request blocks, but only for a moment.
--- Then it suspends the session that made it, and the server continues. A caller that cannot be suspended, such as
--- prosodyctl or a timer, blocks until the request ends.
+-- Then it suspends the session that made it, and the server continues. A timer of another module cannot be suspended,
+-- so its request fails instead. Only prosodyctl blocks until the request ends.
 --
 -- A request that fails raises a *problem*: { code, detail, status }. The code is one of Lethe, or of this module.
 local async = require "util.async"
@@ -17,7 +17,9 @@ local Connection = module:require "connection"
 
 -- In seconds:
 local BLOCKING = 0.25 -- how long a request blocks the server
-local BLOCKING_IN_STALL = 0.005 -- the same while another request has waited longer than that
+local SLOW = 0.05
+local BLOCKING_IN_STALL = 0.005 -- the same, for a second after a request was slow
+local TIMERS_BLOCK, TIMERS_PERIOD = 1, 10 -- how long all slow requests of timers together block it in each period
 local POLL_INTERVAL = 0.01
 local FIRST_ATTEMPT = 1 -- the time for one node; it doubles when all nodes were silent
 local RETRY_PAUSE = 0.1
@@ -72,10 +74,14 @@ function Timer:blocking_time()
     return math.max(limit - now(), 0)
 end
 
-function Timer:pause(seconds)
-    if now() >= self.begun + BLOCKING then
+function Timer:note_stall()
+    if now() >= self.begun + SLOW then
         self.cluster.stalls_until = now() + FIRST_ATTEMPT
     end
+end
+
+function Timer:pause(seconds)
+    self:note_stall()
     sleep(seconds)
 end
 
@@ -87,7 +93,7 @@ function Timer:wait()
     return true
 end
 
-local Cluster = { can_suspend = can_suspend }
+local Cluster = { can_suspend = can_suspend, sleep = sleep }
 Cluster.__index = Cluster
 
 -- Raises a problem.
@@ -108,6 +114,15 @@ function Cluster.try(action, ...)
     return results_or_problem(pcall(action, ...))
 end
 
+-- Like try, but also turns any other error into a problem. For background work, where one item must not stop the rest.
+function Cluster.survive(action, ...)
+    local ok, result = pcall(action, ...)
+    if not ok and not (type(result) == "table" and result.is_problem) then
+        return Cluster.try(Cluster.fail, "internal-error", tostring(result))
+    end
+    return ok, result
+end
+
 -- is_background: no user waits for the requests, so they never block the server, and get more time.
 function Cluster.new(settings, is_background)
     local self = setmetatable({
@@ -117,6 +132,8 @@ function Cluster.new(settings, is_background)
         current = 1, -- the node that answered last
         idle = {},
         stalls_until = 0,
+        timers_period_ends = 0,
+        timers_may_block = 0, -- in this period
         is_down = false, -- the last request gave up
     }, Cluster)
     for _, server in ipairs(settings.servers) do
@@ -187,19 +204,20 @@ function Cluster:attempt(timer, server, request)
     return reply, why
 end
 
--- Returns the first reply that is final.
-function Cluster:insist(request)
-    local servers, timer = self.settings.servers, Timer.new(self)
-    local at, seconds, timeouts, untrusted = self.current, self.first_attempt, 0, 0
-    -- While the cluster is down, a request gets one attempt. Otherwise each message would wait for GIVE_UP_AFTER.
-    local gives_up = timer.begun + (self.is_down and 0 or GIVE_UP_AFTER)
+-- Tries one node after the other, each for `seconds`. Returns the first reply that is final; or nil and a text, once
+-- the time `gives_up` has passed.
+function Cluster:try_nodes(timer, request, seconds, gives_up)
+    local servers = self.settings.servers
+    local at, timeouts, untrusted = self.current, 0, 0
     while true do
         timer.deadline = now() + seconds
         local reply, err, is_untrusted = self:attempt(timer, servers[at], request)
         if reply and not RETRIED[reply.status] then
+            timer:note_stall()
             self.current, self.is_down = at, false
             return reply
         end
+
         local failure = ("%s: %s"):format(servers[at].address, err or "status " .. reply.status)
         module:log("debug", "Request failed at %s", failure)
         local following = at % #servers + 1
@@ -208,9 +226,9 @@ function Cluster:insist(request)
         end
         untrusted = is_untrusted and untrusted + 1 or 0
         if now() >= gives_up or untrusted == #servers then
-            self.is_down = true
-            Cluster.fail("unavailable", "no node of Lethe answers; the last was " .. failure)
+            return nil, "no node of Lethe answers; the last was " .. failure
         end
+
         if now() >= timer.deadline then
             timeouts = timeouts + 1
             seconds = timeouts % #servers == 0 and 2 * seconds or seconds
@@ -218,6 +236,38 @@ function Cluster:insist(request)
         at = following
         timer:pause(RETRY_PAUSE)
     end
+end
+
+-- For a timer, which stops the whole server while it waits. It can make hundreds of requests, so they share their time.
+function Cluster:try_briefly(timer, request)
+    if now() >= self.timers_period_ends then
+        self.timers_period_ends, self.timers_may_block = now() + TIMERS_PERIOD, TIMERS_BLOCK
+    end
+    if self.timers_may_block <= 0 then
+        return nil, "Lethe is slow or silent, and this caller cannot wait"
+    end
+
+    local reply, failure = self:try_nodes(timer, request, BLOCKING, timer.begun + self.timers_may_block - BLOCKING)
+    local blocked = now() - timer.begun
+    if not reply or blocked > SLOW then
+        self.timers_may_block = reply and self.timers_may_block - blocked or 0
+    end
+    return reply, failure
+end
+
+-- Returns the first reply that is final.
+function Cluster:insist(request)
+    local timer = Timer.new(self)
+    local reply, failure
+    if is_loop_running and not can_suspend() then
+        reply, failure = self:try_briefly(timer, request)
+    else
+        -- While the cluster is down, a request gets one attempt. Otherwise each message would wait for GIVE_UP_AFTER.
+        local gives_up = timer.begun + (self.is_down and 0 or GIVE_UP_AFTER)
+        reply, failure = self:try_nodes(timer, request, self.first_attempt, gives_up)
+        self.is_down = not reply
+    end
+    return reply or Cluster.fail("unavailable", failure)
 end
 
 -- body: a table, nil, or a function that returns the table for each attempt. Returns the decoded reply, whose numbers

@@ -22,8 +22,10 @@ function Connection:complete(timer, step)
     repeat
         self.socket:settimeout(timer:blocking_time())
         local result, err = step()
-        if result or not NOT_READY[err] then
-            return result, err
+        if result then
+            return result
+        elseif not NOT_READY[err] then
+            return nil, err or "closed" -- LuaSec gives no reason for some ends of a handshake
         end
     until not timer:wait()
     return nil, "no reply in time"
@@ -73,7 +75,7 @@ function Connection:start_tls(timer, ca_file)
         capath = not ca_file and SYSTEM_CERTIFICATES or nil,
     })
     if not secured then
-        return nil, err
+        return nil, err or "cannot begin TLS"
     end
     self.socket = secured
     if not ip.new_ip(self.server.host) then

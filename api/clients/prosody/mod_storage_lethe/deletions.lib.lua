@@ -14,6 +14,7 @@ local FIRST = math.huge -- the priority of a filter that runs before all others
 -- One for all hosts. The filters refer to it and are never removed, so it outlives a reload of the module.
 local shared = module:shared("/*/storage_lethe/deletions")
 shared.deleted_at = shared.deleted_at or {} -- for each sender
+shared.before_later_owner = shared.before_later_owner or {} -- for each sender, an action for each erasure
 
 local Deletions = {}
 
@@ -22,10 +23,30 @@ function Deletions.record(sender, when)
     shared.deleted_at[sender] = math.max(shared.deleted_at[sender] or when, when)
 end
 
+function Deletions.has_had_owner(sender)
+    return shared.deleted_at[sender] ~= nil
+end
+
+-- Has an action run once, before the next message of a sender or for that person is stored. It can raise a problem.
+function Deletions.before_later_owner(sender, erasure, action)
+    shared.before_later_owner[sender] = shared.before_later_owner[sender] or {}
+    shared.before_later_owner[sender][erasure] = action
+end
+
+-- Call this before a message of a sender or for that person is stored.
+function Deletions.admit(sender)
+    local actions = shared.before_later_owner[sender] or {}
+    while next(actions) do
+        local erasure, action = next(actions)
+        action()
+        actions[erasure] = nil
+    end
+end
+
 -- Prosody copies the table `namespaces` with a stanza, but never sends it. So no client can see or forge a mark.
-function Deletions.mark(stanza, sender, when)
+function Deletions.mark(stanza, mark)
     stanza.namespaces = stanza.namespaces or {}
-    stanza.namespaces.lethe_mark = { sender = sender, when = when }
+    stanza.namespaces.lethe_mark = mark
 end
 
 -- Returns the mark of a stanza, or of one inside it, as in a carbon or a result from an archive. Otherwise returns nil.
@@ -47,7 +68,7 @@ end
 
 local function mark_incoming(stanza, session)
     if stanza.name == "message" and session.username then
-        Deletions.mark(stanza, Names.sender(session.username .. "@" .. session.host), now())
+        Deletions.mark(stanza, { sender = Names.sender(session.username .. "@" .. session.host), when = now() })
     end
     return stanza
 end

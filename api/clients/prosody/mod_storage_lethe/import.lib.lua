@@ -1,10 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- The command `prosodyctl mod_storage_lethe import FROM`. It copies the archives of all hosts from another storage
--- module.
---
--- prosody-migrator cannot do this well: that of 0.12 passes no options to a module, it sends one item at a time, and it
--- does not know who is behind a nickname. Each message has an import position, so a repeated import adds only what is
--- new, and brings back nothing that was deleted.
+-- Copies archives into Lethe, for command.lib.lua. Each message has an import position, so a repeated import adds only
+-- what is new, and brings back nothing that was deleted.
 local base64 = require "util.encodings".base64.encode
 local configmanager = require "core.configmanager"
 local datamanager = require "util.datamanager"
@@ -15,28 +11,26 @@ local storagemanager = require "core.storagemanager"
 local usermanager = require "core.usermanager"
 
 local Authors = module:require "authors"
-local Cluster = module:require "cluster"
+local Deletions = module:require "deletions"
 local Items = module:require "items"
 local Names = module:require "names"
-local Settings = module:require "settings"
+local Stores = module:require "stores"
 
 local BATCH_MESSAGES = 1000
 local BATCH_BYTES = 1024 * 1024
-local PROGRESS_MESSAGES = 50000
+local MAX_UNREADABLE = 1000 -- items in a row; then the source itself has failed
 local OCCUPANT_ID = "{urn:xmpp:occupant-id:0}occupant-id@id"
 local PUBLIC_JID = "{http://jabber.org/protocol/muc#user}x/item@jid"
 
-local function sorted_keys(map)
-    local keys = {}
-    for key in pairs(map) do
-        keys[#keys + 1] = key
-    end
-    table.sort(keys)
-    return keys
-end
-
 local Import = {}
 Import.__index = Import
+
+function Import.new(report, from)
+    local source_name = ("the storage module '%s'"):format(from)
+    return setmetatable({ report = report, from = from, source_name = source_name, rooms = {}, people = {} }, Import)
+end
+
+---- Authors -----------------------------------------------------------------------------------------------------------
 
 function Import:note_rooms(host)
     local configurations = storagemanager.open(host, "config")
@@ -63,31 +57,18 @@ function Import:note_accounts(host)
     end
 end
 
--- In prosodyctl, a storage module that one host loads replaces that of the hosts before. So this gets all that is
--- needed from a host before the next one is opened.
-function Import:open_host(host, from)
-    local context, stores = module:context(host), {}
-    local storage, component = context:get_option("storage"), configmanager.get(host, "component_module")
-    for store, driver in pairs(type(storage) == "table" and storage or {}) do
-        stores[store] = driver == "lethe" or nil
-    end
-    storagemanager.initialize_host(host)
+-- Looks at a host before any archive is copied, also at one that has no store in Lethe.
+function Import:study(host)
+    local component = configmanager.get(host, "component_module")
     if component == "muc" then
         self:note_rooms(host)
     elseif not component then
         self:note_accounts(host)
     end
-    if not next(stores) then
-        print(("%s: not moved, because its option 'storage' assigns no store to Lethe"):format(host))
-        return nil
+
+    for _, store in ipairs(Stores.elsewhere(host)) do
+        self.report:omit("%s. Until then, no erasure gets its certificate", store)
     end
-    local source = storagemanager.load_driver(host, from)
-    if not source then
-        Cluster.fail("bad-source", ("cannot load the storage module '%s' for %s"):format(from, host))
-    end
-    local settings = Settings.read(context)
-    return { name = host, stores = sorted_keys(stores), source = source, cluster = Cluster.new(settings),
-        names = Names.new(settings, host) }
 end
 
 -- A room that hides JIDs stores an occupant id: a hash of the JID with a secret of the room.
@@ -96,6 +77,7 @@ function Import:real_jid(nickname, stanza)
     if not room then
         return nil
     end
+
     if room ~= self.hashed_room then
         self.hashed_room, self.jid_of_id = room, {}
         for person in pairs(room.salt and self.people or {}) do
@@ -109,84 +91,167 @@ function Import:real_jid(nickname, stanza)
     return found
 end
 
-function Import:send(host, channel, messages)
-    local counts = self.counts
-    local reply = host.cluster:call("POST", channel.path .. "/messages:batch", { messages = messages })
-    for at, result in ipairs(reply.results) do
-        local was_erased = result.deleted or result.code == "seq_skipped"
-        if result.duplicate or was_erased then
+---- Sending -----------------------------------------------------------------------------------------------------------
+
+function Import:omit_message(channel, message, why)
+    self.report:omit("the message %q of %s: %s", message.payload.key or "", channel.id, why)
+end
+
+-- Returns the messages that Lethe has refused only because of an invalid one before them.
+function Import:count_results(channel, messages, results)
+    local counts, again = self.counts, {}
+    for at, result in ipairs(results) do
+        if result.code == "batch_failed" and #again < at - 1 then
+            again[#again + 1] = messages[at]
+        elseif result.code == "seq_skipped" then
+            counts.forgotten = counts.forgotten + 1
+        elseif result.duplicate or result.deleted or result.code == "user_blocked" then
             counts.known = counts.known + 1
         elseif result.status == 201 then
             counts.stored = counts.stored + 1
-            if result.timestamp > messages[at].timestamp then
-                counts.late = counts.late + 1
-            end
+            counts.late = result.timestamp > messages[at].timestamp and counts.late + 1 or counts.late
+        elseif result.status >= 500 then
+            self.host.cluster.fail("unavailable", ("%s: %s"):format(channel.id, result.detail))
+        elseif result.status == 400 or result.status == 413 then
+            self:omit_message(channel, messages[at], result.detail)
         else
-            Cluster.fail(tostring(result.code), ("%s: %s"):format(channel.id, result.detail))
+            self.host.cluster.fail(tostring(result.code), tostring(result.detail), result.status)
         end
-        if (counts.stored + counts.known) % PROGRESS_MESSAGES == 0 then
-            print(("%d messages so far, now in %s"):format(counts.stored + counts.known, channel.id))
+    end
+    return again
+end
+
+function Import:send(channel, messages)
+    local cluster = self.host.cluster
+    while #messages > 0 do
+        local ok, reply = cluster.try(cluster.call, cluster, "POST", channel.path .. "/messages:batch",
+            { messages = messages })
+        if ok then
+            messages = self:count_results(channel, messages, reply.results)
+        elseif reply.status ~= 400 and reply.status ~= 413 then
+            error(reply)
+        elseif #messages == 1 then
+            return self:omit_message(channel, messages[1], reply.detail)
+        else
+            -- One message has spoilt the whole request. Halves find it.
+            local half = #messages // 2
+            self:send(channel, table.move(messages, 1, half, 1, {}))
+            messages = table.move(messages, half + 1, #messages, 1, {})
         end
     end
 end
 
-function Import:copy_archive(host, source, store, owner)
-    local channel = host.names:channel(owner, store)
-    local items, err = source:find(owner)
-    if not items and err then
-        Cluster.fail("bad-source", ("cannot read the source of %s: %s"):format(channel.id, err))
+-- After an export, the source has messages that were sent to Lethe directly. No import position covers them.
+function Import:without_exported(view, messages)
+    local seqs, others = {}, {}
+    for _, message in ipairs(messages) do
+        seqs[#seqs + 1] = message.payload.key and Items.seq_in(message.payload.key)
     end
+    local is_stored = {}
+    for item in view:read(view.iterate(seqs), #seqs + 1) do
+        is_stored[item.key] = true
+    end
+
+    for _, message in ipairs(messages) do
+        if is_stored[message.payload.key] then
+            self.counts.known = self.counts.known + 1
+        else
+            others[#others + 1] = message
+        end
+    end
+    return others
+end
+
+function Import:send_batch(channel, messages)
+    self.report:count(#messages, channel)
+    Deletions.admit(channel.account)
+    self.host.floors:prepare_write(channel)
+    self:send(channel, self:without_exported(self.host.floors:view(channel, self.store), messages))
+end
+
+---- Reading -----------------------------------------------------------------------------------------------------------
+
+-- Returns an iterator over the key, value, time and contact of the items that the source can read.
+function Import:source_items(channel, owner)
+    local next_item, err = self.source:find(owner)
+    if not next_item and err then
+        error("cannot read the source: " .. tostring(err), 0)
+    end
+
+    local position = 0
+    return function()
+        for _ = 1, next_item and MAX_UNREADABLE or 0 do
+            position = position + 1
+            local ok, key, value, when, with = pcall(next_item)
+            if ok and (key == nil or value ~= nil and type(when) == "number") then
+                return key, value, when, with
+            end
+            self.report:omit("the item number %d of %s: the source cannot read it", position, channel.id)
+        end
+        return next_item and error("the source fails again and again", 0)
+    end
+end
+
+function Import:copy_archive(channel, owner)
     local function real_jid(nickname, stanza)
         return self:real_jid(nickname, stanza)
     end
-    local messages, bytes, latest, count = {}, 0, 1, 0
-    for key, value, when, with in items or function() end do
-        local milliseconds = math.floor(when * 1000)
-        if milliseconds > latest and when <= now() then
-            latest, count = milliseconds, 0
+
+    -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
+    local messages, bytes, latest, count = {}, 0, Items.timestamp(0), 0
+    for key, value, when, with in self:source_items(channel, owner) do
+        if Items.timestamp(when) > latest and when <= now() then
+            latest, count = Items.timestamp(when), 0
         end
         count = count + 1
-        local payload = Items.payload(channel, key, value, when, with)
-        messages[#messages + 1] = {
-            from_uid = Names.sender(Authors.of(value, real_jid) or host.name),
-            timestamp = latest,
-            import_position = { timestamp = latest, count = count },
-            payload = payload,
-        }
-        bytes = bytes + #(payload.xml or payload.json)
+
+        local sender = Names.sender(Authors.of(value, real_jid) or self.host.name)
+        if Deletions.covers({ sender = sender, when = when }) then
+            self.counts.known = self.counts.known + 1
+        else
+            Deletions.admit(sender)
+            local payload = Items.payload(channel, key, value, when, with)
+            messages[#messages + 1] = {
+                from_uid = sender,
+                timestamp = latest,
+                import_position = { timestamp = latest, count = count },
+                payload = payload,
+            }
+            bytes = bytes + #(payload.xml or payload.json)
+        end
+
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            self:send(host, channel, messages)
+            self:send_batch(channel, messages)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        self:send(host, channel, messages)
+        self:send_batch(channel, messages)
     end
 end
 
-function Import:copy_store(host, store, from)
-    local source, err = host.source:open(store, "archive")
-    if not source or not source.users then
-        Cluster.fail("bad-source",
-            ("cannot list the archives of the store %s: %s"):format(store, err or "not supported"))
-    end
+-- Returns the set of the owners whose archives are copied; "" is the host itself.
+function Import:begin_store(host, store, source)
+    self.host, self.store, self.source = host, store, source
+    self.counts = { stored = 0, known = 0, forgotten = 0, anonymous = 0, late = 0 }
+
     local owners = { [""] = true }
     for owner in source:users() do
         owners[owner] = true
     end
-    self.counts = { stored = 0, known = 0, anonymous = 0, late = 0 }
-    for _, owner in ipairs(sorted_keys(owners)) do
-        self:copy_archive(host, source, store, owner ~= "" and owner or nil)
-    end
-    local counts = self.counts
-    if counts.stored + counts.known == 0 then
+    return owners
+end
+
+function Import:end_store()
+    local counts, host = self.counts, self.host.name
+    if counts.stored + counts.known + counts.forgotten == 0 then
         return
     end
-    self.has_found_messages = true
+
     print(("%s, %s: %d messages copied, %d copied or erased before")
-        :format(host.name, store, counts.stored, counts.known))
-    if from == "internal" then
-        print("    old copies: " .. datamanager.getpath("owner", host.name, store):match("^(.*)/"))
+        :format(host, self.store, counts.stored, counts.known))
+    if self.from == "internal" then
+        print("    old copies: " .. datamanager.getpath("owner", host, self.store):match("^(.*)/"))
     end
     if counts.late > 0 then
         print(("    %d come after newer messages, which Prosody stored in Lethe before this import")
@@ -196,38 +261,10 @@ function Import:copy_store(host, store, from)
         print(("    %d have a nickname whose JID is unknown; deleting an account will not erase them")
             :format(counts.anonymous))
     end
-end
-
-function Import:run(from)
-    local hosts = {}
-    for _, name in ipairs(sorted_keys(configmanager.getconfig())) do
-        if name ~= "*" and configmanager.get(name, "enabled") ~= false then
-            hosts[#hosts + 1] = self:open_host(name, from)
-        end
-    end
-    if #hosts == 0 then
-        Cluster.fail("bad-option",
-            'no host keeps a store in Lethe; set storage = { archive = "lethe", muc_log = "lethe" }')
-    end
-    for _, host in ipairs(hosts) do
-        for _, store in ipairs(host.stores) do
-            self:copy_store(host, store, from)
-        end
-    end
-    if not self.has_found_messages then
-        print(("The storage module '%s' has no messages. Does another one have them?"):format(from))
+    if counts.forgotten > 0 then
+        print(("    %d are NOT copied, because Lethe has erased the accounts of their owners. If later accounts " ..
+            "have these names, import into other lethe_channels"):format(counts.forgotten))
     end
 end
 
--- Returns the exit code.
-return function(arguments)
-    if arguments[1] ~= "import" or #arguments ~= 2 or arguments[2] == "lethe" then
-        print("Usage: prosodyctl mod_storage_lethe import FROM")
-        print("Copies the archives that 'storage' assigns to Lethe from the storage module FROM,")
-        print("such as internal or sql.")
-        return 2
-    end
-    local ok, fault = pcall(Import.run, setmetatable({ rooms = {}, people = {} }, Import), arguments[2])
-    print(ok and "The import is complete." or ("The import has failed, and can be repeated: %s"):format(fault))
-    return ok and 0 or 1
-end
+return Import

@@ -1,13 +1,15 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- Lethe finds messages by seq and time, but Prosody also asks by contact and key, and counts the results. An index
--- answers such queries for one archive. It is in memory, and has no texts. The first query reads the whole archive.
--- Each later one syncs the index first, so it also sees what other programs have stored or deleted.
+-- answers such queries for one archive, when its newest messages do not. It is in memory, and has no texts. The first
+-- use reads the whole archive. Each later one syncs the index first, so it also sees what others have stored or
+-- deleted.
 local cache = require "util.cache"
 
 local Items = module:require "items"
 
 local MAX_INDEXES = 1000
 local MAX_ITEMS = 1000000 -- in all indexes of a host; the one in use can have more
+local MAX_NOTED = 30000 -- keys
 
 -- The position of the first seq in an ascending list that is not below `seq`.
 local function lower_bound(seqs, seq)
@@ -142,13 +144,15 @@ function Index:select(filter, is_reverse)
     end
 end
 
--- Counts without the bounds after_seq and before_seq, as Prosody's totals do.
 function Index:count(filter)
     if not filter.start and not filter["end"] and not filter.seqs then
-        return #(filter.with and (self.seqs_with[filter.with] or {}) or self.seqs)
+        local seqs = filter.with and (self.seqs_with[filter.with] or {}) or self.seqs
+        local first, after_last = lower_bound(seqs, (filter.after_seq or 0) + 1), #seqs + 1
+        return math.max((filter.before_seq and lower_bound(seqs, filter.before_seq) or after_last) - first, 0)
     end
+
     local count = 0
-    for _ in self:select({ with = filter.with, start = filter.start, ["end"] = filter["end"], seqs = filter.seqs }) do
+    for _ in self:select(filter) do
         count = count + 1
     end
     return count
@@ -158,7 +162,25 @@ local Indexes = {}
 Indexes.__index = Indexes
 
 function Indexes.new(cluster)
-    return setmetatable({ cluster = cluster, cache = cache.new(MAX_INDEXES) }, Indexes)
+    return setmetatable({ cluster = cluster, cache = cache.new(MAX_INDEXES), noted = cache.new(MAX_NOTED) }, Indexes)
+end
+
+function Indexes.empty()
+    local index = setmetatable({}, Index)
+    index:clear()
+    return index
+end
+
+-- A key that a caller chose does not have its seq. This notes the seq of an item that a client will probably name.
+function Indexes:note_seq(channel, item)
+    if item and item.payload.key then
+        self.noted:set(channel.id .. "\n" .. item.key, item.seq)
+    end
+end
+
+-- Only a hint, or nil.
+function Indexes:noted_seq(channel, key)
+    return self.noted:get(channel.id .. "\n" .. key)
 end
 
 function Indexes:has(channel)
@@ -180,11 +202,7 @@ end
 
 -- Returns the index of a channel, with everything that was acknowledged before this call.
 function Indexes:get(channel)
-    local index = self.cache:get(channel.id)
-    if not index then
-        index = setmetatable({}, Index)
-        index:clear()
-    end
+    local index = self.cache:get(channel.id) or Indexes.empty()
     self.cache:set(channel.id, index)
     while not index:sync_once(self.cluster, channel) do
         self.cluster.yield()

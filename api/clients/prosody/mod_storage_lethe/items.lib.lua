@@ -7,6 +7,8 @@
 --                 has its own clock, and its timestamps never fall.
 --   with          the contact; in a room, the kind of stanza
 --   key           only if the caller chose it. Other keys are SEQ.CLIENT_MSG_NO: easy to find, and not predictable.
+--   written_us    only if an earlier account had the sender's name: when the message reached Prosody. The times of
+--                 Prosody 0.12 are whole seconds, which cannot tell the two authors apart.
 --   owner         only if the id of the channel has a hash of the owner
 local json = require "util.json"
 local st = require "util.stanza"
@@ -14,17 +16,40 @@ local xml = require "util.xml"
 
 local Deletions = module:require "deletions"
 
-local Items = {}
+local CLIENT_MSG_NO_LENGTH = 24
+local LATEST_TIME = 253402300799 -- the end of the year 9999
+local LARGE_XML_BYTES = 64 * 1024
+local NEEDLESS_ESCAPES = { ["&apos;"] = "'", ["&quot;"] = '"', ["&gt;"] = ">" }
+
+local Items = {
+    EARLIEST_TIME = 100000000, -- Lethe takes no timestamp before this second, which is in 1973
+    new_client_msg_no = require "util.id".custom(CLIENT_MSG_NO_LENGTH * 3 // 4), -- bytes, which it encodes in base64
+}
+
+-- The timestamp of Lethe that is closest to a time in seconds.
+function Items.timestamp(time)
+    return math.floor(math.min(math.max(time, Items.EARLIEST_TIME), LATEST_TIME) * 1000)
+end
+
+function Items.microseconds(time)
+    return math.floor(time * 1e6 + 0.5)
+end
+
+-- Prosody escapes more characters than XML demands. That can make a text six times as long, and too long for Lethe.
+local function serialize(stanza)
+    local text = tostring(stanza)
+    if #text < LARGE_XML_BYTES then
+        return text
+    end
+    return (text:gsub(">[^<]+", function(between_tags)
+        return (between_tags:gsub("&%l+;", NEEDLESS_ESCAPES):gsub("%]%]>", "]]&gt;"))
+    end))
+end
 
 function Items.payload(channel, key, value, when, with)
-    local payload = {
-        key = key,
-        time_us = math.floor(when * 1e6 + 0.5),
-        with = with or "",
-        owner = channel.hidden_owner,
-    }
+    local payload = { key = key, time_us = Items.microseconds(when), with = with or "", owner = channel.hidden_owner }
     if st.is_stanza(value) then
-        payload.xml = tostring(value)
+        payload.xml = serialize(value)
     else
         payload.json = json.encode(value)
     end
@@ -37,16 +62,18 @@ end
 
 -- The seq that a generated key has, or nil. A caller can choose a key of the same form.
 function Items.seq_in(key)
-    local digits = key:match("^([1-9]%d*)%.")
-    return digits and #digits <= 15 and tonumber(digits) or nil
+    local digits, client_msg_no = key:match("^([1-9]%d*)%.(.*)$")
+    return digits and #digits <= 15 and #client_msg_no == CLIENT_MSG_NO_LENGTH and tonumber(digits) or nil
 end
 
--- Returns { seq, version, sender, key, when, with, payload }, or nil if another program has sent the message.
-function Items.from_message(message)
-    local payload = message.payload
+-- Returns { seq, version, sender, key, when, with, payload, is_changed }, or nil if another program has sent the
+-- message. new_payload: if given, it replaces that of the message.
+function Items.from_message(message, new_payload)
+    local payload = new_payload or message.payload
     if type(payload) ~= "table" or type(payload.time_us) ~= "number" or type(payload.with) ~= "string" then
         return nil
     end
+
     local seq, when = math.tointeger(message.message_seq), payload.time_us / 1e6
     return {
         seq = seq,
@@ -56,17 +83,25 @@ function Items.from_message(message)
         when = math.tointeger(when) or when,
         with = payload.with,
         payload = payload,
+        is_changed = new_payload ~= nil,
     }
+end
+
+-- Who has written an item, and when; see deletions.lib.lua.
+function Items.mark(item)
+    local written_us = item.payload.written_us
+    return { sender = item.sender, when = type(written_us) == "number" and written_us / 1e6 or item.when }
 end
 
 -- Returns the value of an item, or nil and a text.
 function Items.value(item)
     if type(item.payload.xml) == "string" then
-        local stanza, err = xml.parse(item.payload.xml)
-        if stanza then
-            Deletions.mark(stanza, item.sender, item.when)
+        local ok, stanza, err = pcall(xml.parse, item.payload.xml) -- it raises errors for characters that Prosody bans
+        if not ok or not stanza then
+            return nil, ok and err or stanza
         end
-        return stanza, err
+        Deletions.mark(stanza, Items.mark(item))
+        return stanza
     elseif type(item.payload.json) == "string" then
         return json.decode(item.payload.json)
     end

@@ -1,30 +1,20 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- A storage module for Prosody 0.12 and 13 that keeps archives in Lethe. See ../README.md.
-local Settings = module:require "settings"
 
 -- prosodyctl loads a module without a host to run its command.
 if module.host == "*" then
     module:set_global()
-    module.command = module:require "import"
+    module.command = module:require "command"
     return
 end
 
 local Archive = module:require "archive"
-local Cluster = module:require "cluster"
 local Deletions = module:require "deletions"
-local Erasures = module:require "erasures"
-local Indexes = module:require "indexes"
-local Names = module:require "names"
+local Host = module:require "host"
+local Offline = module:require "offline"
+local Stores = module:require "stores"
 
-local settings = Settings.read(module)
-local names = Names.new(settings, module.host)
-local erasures = Erasures.new(settings, names)
-
--- Hosts with the same nodes and token share their connections, and what they know about silent nodes.
-local clusters = module:shared("/*/storage_lethe/clusters")
-clusters[settings.identity] = clusters[settings.identity] or Cluster.new(settings)
-local cluster = clusters[settings.identity]
-local indexes = Indexes.new(cluster)
+local host = Host.new(module)
 
 -- A room keeps its last messages in memory, shows them to those who join, and saves one with its state. Neither an
 -- erasure nor a moderator reaches these copies, so no room may have any. It then reads its history from the archive.
@@ -57,22 +47,27 @@ local function remove_old_copies()
     end
 end
 
-local has_rooms = false
+local offline = Offline.new()
+local opened = {} -- the last archive of each store
 
-local function prevent_copies_in_rooms()
-    has_rooms = true
-    module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
-    module:add_timer(0, remove_old_copies) -- when the host has all its modules
+local function add_hooks(archive)
+    if archive.store == "muc_log" and not opened.muc_log then
+        module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
+        module:add_timer(0, remove_old_copies) -- when the host has all its modules
+    elseif archive.store == "offline" then
+        offline:take_over(archive)
+    end
+    opened[archive.store] = archive
 end
 
--- A reload removes the hook, and mod_muc_mam does not open its store again.
+-- A reload removes the hooks, and other modules do not open their stores again.
 function module.save()
-    return { has_rooms = has_rooms }
+    return { opened = opened }
 end
 
 function module.restore(saved)
-    if saved.has_rooms then
-        prevent_copies_in_rooms()
+    for _, archive in pairs(saved.opened) do
+        add_hooks(archive)
     end
 end
 
@@ -82,24 +77,26 @@ function driver.open(_, store, kind)
     if kind ~= "archive" then
         return nil, "unsupported-store"
     end
-    if store == "muc_log" then
-        prevent_copies_in_rooms()
-    end
-    return Archive.new(store, cluster, names, indexes, settings.item_limit)
+
+    local archive = Archive.new(host, store)
+    Stores.note_open(module.host, store, host.settings)
+    add_hooks(archive)
+    return archive
 end
 
 -- Prosody calls this when it deletes an account.
 function driver.purge(_, username)
-    return erasures:begin(username)
+    return host.erasures:begin(username)
 end
 
 module:provides("storage", driver)
 
 if prosody.process_type == "prosody" then
-    local is_ready, problem = Cluster.try(cluster.prepare, cluster)
+    local is_ready, problem = host.cluster.try(host.cluster.prepare, host.cluster)
     if not is_ready then
         module:log("error", "Nothing is archived until you correct this: %s", tostring(problem))
     end
     Deletions.filter_sessions()
-    erasures:continue_in_background()
+    host.floors:continue_in_background()
+    host.erasures:continue_in_background()
 end

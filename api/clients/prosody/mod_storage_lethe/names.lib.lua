@@ -26,20 +26,22 @@ end
 
 function Names.new(settings, host)
     local host_prefix = settings.prefix .. fit(host, MAX_PART_BYTES) .. "/"
-    return setmetatable({ type = settings.channel_type, host_prefix = host_prefix }, Names)
+    return setmetatable({ type = settings.channel_type, host = host, host_prefix = host_prefix }, Names)
 end
 
 function Names:owner_prefix(owner)
     return self.host_prefix .. fit(owner or "", MAX_PART_BYTES) .. "/"
 end
 
-function Names:channel_with_id(id)
-    return { type = self.type, id = id, path = ("/v1/channels/%d/%s"):format(self.type, urlencode(id)) }
+function Names.channel_of(channel_type, id)
+    return { type = channel_type, id = id, path = ("/v1/channels/%d/%s"):format(channel_type, urlencode(id)) }
 end
 
--- Returns { type, id, path }, and `hidden_owner` if the id has only a hash of the owner.
+-- Returns { type, id, path, account }, and `hidden_owner` if the id has only a hash of the owner. `account` is the
+-- owner as a sender.
 function Names:channel(owner, store)
-    local channel = self:channel_with_id(self:owner_prefix(owner) .. fit(store, MAX_PART_BYTES))
+    local channel = Names.channel_of(self.type, self:owner_prefix(owner) .. fit(store, MAX_PART_BYTES))
+    channel.account = Names.sender(owner and owner .. "@" .. self.host or self.host)
     if owner and fit(owner, MAX_PART_BYTES) ~= owner then
         channel.hidden_owner = owner
     end
@@ -56,7 +58,7 @@ function Names:list(cluster, store)
         for _, listed in ipairs(page.channels) do
             local owner, its_store = listed.channel_id:match("^([^/]*)/(.*)$", #self.host_prefix + 1)
             if its_store == fit(store, MAX_PART_BYTES) then
-                local channel = self:channel_with_id(listed.channel_id)
+                local channel = Names.channel_of(self.type, listed.channel_id)
                 channel.owner = not owner:find("^@") and owner or nil
                 channels[#channels + 1] = channel
             end

@@ -35,6 +35,7 @@ function Settings.read(context)
         erases_everywhere = context:get_option_boolean("lethe_erase_everywhere", true),
         erasures_folder = context:get_option_path("lethe_erasures_folder", "lethe-erasures", "data"),
         item_limit = context:get_option_number("storage_archive_item_limit"),
+        logs_presences = context:get_option_boolean("muc_log_presences", false),
     }
     if #addresses == 0 then
         settings.mistake = "lethe_servers must have at least one address"
@@ -56,6 +57,7 @@ function Settings.read(context)
     settings.channel_type, settings.prefix = tonumber(channel_type), prefix
 
     settings.identity = ("%s\n%s\n%s"):format(settings.token_file, settings.ca_file, addresses)
+    settings.reach = ("%s\n%s/%s"):format(addresses, channel_type, prefix) -- where an erasure looks
     return settings
 end
 
