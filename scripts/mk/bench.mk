@@ -30,7 +30,7 @@ bench-growth: all ## measure how the costs grow with messages, nodes, slots, cha
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
 .PHONY: bench-prosody
-bench-prosody: all ## compare the storage module for Prosody with its own storage and its SQL module (ARGS=--messages=10000)
+bench-prosody: all ## compare the storage module for Prosody with its SQL module: a morning, and single calls (ARGS=--users=10)
 	$(Q)$(RUN_SUITE).bench.prosody $(ARGS)
 
 # Benchmark of the Raft core: entries/s with three replicas, idle groups, and memory per group.
@@ -53,7 +53,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) all" \
 	    --then "once: bench-raft ARGS='1 100'" \
 	    "once: bench-aged ARGS='--deleted 1000 --rounds 1'" \
-	    "once: bench-prosody ARGS='--messages 1000 --contacts 10'" \
+	    "once: bench-prosody ARGS='--users 2 --messages 1100'" \
 	    "once: bench-cost ARGS='--work put-1'" \
 	    "once: bench-quick ARGS='--seconds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \

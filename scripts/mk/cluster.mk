@@ -71,6 +71,7 @@ soak-random:
 	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
 	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(RUN_STEPS) mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" generated-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
+	    "prosody-histories SEED=$$seed SEEDS=20" \
 	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
 	    -- "nice: sim SEED=$$seed N=4000" "nice: sim-rocks SEED=$$seed N=200" \
 	    -- "nice: unit ROUNDS=3" "nice: $(ASAN) scenario" "nice: $(ASAN) sim SEED=$$seed N=400"

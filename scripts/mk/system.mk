@@ -32,9 +32,13 @@ proxy-check: all ## test docs/guides/proxy.md, and lethectl and other guides thr
 
 # Debian installs slixmpp for its own Python, which need not be the first on the PATH.
 .PHONY: prosody-check
-prosody-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
+prosody-check prosody-histories: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
 prosody-check: all ## test the storage module for Prosody with an XMPP client and three nodes (T=test_a_frozen FULL=1)
 	$(Q)$(RUN_SUITE).system.prosody.run $(T)
+
+.PHONY: prosody-histories
+prosody-histories: all ## play random histories against Prosody with Lethe and with its SQL module, 10 s each (SEED=1 SEEDS=20)
+	$(Q)$(RUN_SUITE).system.prosody.history $(or $(SEED),1) $(or $(SEEDS),20)
 
 .PHONY: assistant-check
 assistant-check: all ## test the example assistant, over HTTP and in headless Chromium (T=name)

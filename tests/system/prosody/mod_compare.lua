@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- `prosodyctl mod_compare SEED STEPS` makes the same random calls to an archive in Lethe and to one in Prosody's SQL
--- module, and fails at the first result that differs.
+-- module, and fails at the first result that differs. The results must be the same under a legal hold.
 module:set_global()
 
 local serialize = require "util.serialization".new({ preset = "oneline", freeze = true })
@@ -91,6 +91,13 @@ function Comparison:key(owner)
     return recent or pick({ "unknown", "1.unknown", "0.", "9e99." })
 end
 
+-- Like key, but not one that Lethe has generated for an item that is gone. With those it differs on purpose, which
+-- history.py tests.
+function Comparison:cursor(owner)
+    local key = self:key(owner)
+    return (not self.is_generated[key] or self.sql:get(owner, key)) and key or nil
+end
+
 function Comparison:time()
     return math.random(BEGIN, self.clock + 10)
 end
@@ -102,8 +109,8 @@ function Comparison:query(owner)
         ["end"] = maybe(15, self:time()),
         key = maybe(5, self:key(owner)),
         ids = maybe(8, { self:key(owner), self:key(owner), self:key(owner) }),
-        after = maybe(25, self:key(owner)),
-        before = maybe(20, self:key(owner)),
+        after = maybe(25, self:cursor(owner)),
+        before = maybe(20, self:cursor(owner)),
         reverse = maybe(50, true),
     }
 end
@@ -115,6 +122,7 @@ function Comparison:append(owner, value, when)
     assert(key == (chosen or key))
     assert(self.sql:append(owner, key, value, when, with))
     table.insert(self.keys[owner or ""], key)
+    self.is_generated[key] = self.is_generated[key] or not chosen
 end
 
 function Comparison:find(owner, query)
@@ -131,8 +139,10 @@ function Comparison:find(owner, query)
 end
 
 function Comparison:delete(owner, query)
-    return self:agree("delete", { owner, query }, function(archive)
-        return (assert(archive:delete(owner, query)))
+    local deleted = assert(self.lethe:delete(owner, query))
+    self:agree("delete", { owner, query }, function(archive)
+        local count = archive == self.sql and assert(archive:delete(owner, query)) or deleted
+        return deleted == true or count -- true: Lethe deletes them later
     end)
 end
 
@@ -202,7 +212,7 @@ end
 function module.command(arguments)
     math.randomseed(tonumber(arguments[1]))
     storagemanager.initialize_host(HOST)
-    local self = setmetatable({ keys = {}, clock = BEGIN }, Comparison)
+    local self = setmetatable({ keys = {}, is_generated = {}, clock = BEGIN }, Comparison)
     for _, owner in ipairs(OWNERS) do
         self.keys[owner or ""] = {}
     end

@@ -1,7 +1,7 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- `prosodyctl mod_measure CONTACT STORAGE...` times calls to Bob's archive as mod_mam makes them, for
 -- tests/bench/prosody.py.
--- It prints a line for each case: its name, and for each storage a tab and the median in milliseconds.
+-- It prints a line for each case: "case", its name, and for each storage the median in milliseconds, with tabs between.
 module:set_global()
 
 local now = require "util.time".monotonic
@@ -22,7 +22,7 @@ local function measure(archives, name, rounds, action)
             table.insert(times[at], now() - begun)
         end
     until #times[1] == rounds or now() > ends
-    local cells = { name }
+    local cells = { "case", name }
     for _, list in ipairs(times) do
         table.sort(list)
         table.insert(cells, 1000 * list[(#list + 1) // 2])

@@ -3,7 +3,6 @@
 the options of docs/guides/prosody.md. The arguments select tests by a part of their name. SEED varies the random calls.
 FULL=1, which `make soak` sets, makes more of them, and adds the tests in SLOW."""
 import asyncio
-import json
 import os
 import pathlib
 import re
@@ -15,52 +14,22 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.lib import PATIENCE, ROOT, Runner, check, equal, run, tests_in, wait_until
 from tests.system.proxy.run import MAKE_CERTS
 
+from . import deletes, moves, reads
+from .client import Client
+from .history import compare_history
+from .moves import write_archive
 from .server import HOST, ROOMS
-from .site import new_site
+from .site import erasure_files, new_site, wait_for_certificates, wait_for_count, wait_for_log
 from .user import ROOM, Phone, User, complete
 
 ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
 SQLITE = 'sql = { driver = "SQLite3", database = ":memory:" }\n'
 IS_FULL = os.environ.get("FULL") == "1"
-SLOW = {"test_the_erasure_in_other_archives_can_be_turned_off", "test_an_erasure_under_a_legal_hold_finishes_after_it"}
-
-
-def erasure_files(prosody, pattern):
-    return sorted((prosody.data / "lethe-erasures" / HOST).glob(pattern))
-
-
-def wait_for_certificates(prosody, count):
-    wait_until(
-        lambda: len(erasure_files(prosody, "*.json")) == count and not erasure_files(prosody, "*.pending"),
-        3 * PATIENCE,
-        f"Prosody saves {count} certificates",
-    )
-
-
-def wait_for_log(prosody, text):
-    wait_until(lambda: text in prosody.log(), PATIENCE, f"Prosody logs '{text}'")
-
-
-def wait_for_count(site, prosody, name, count):
-    wait_until(lambda: site.channel(prosody, name)["message_count"] == count, PATIENCE, f"{name} has {count} messages")
+SLOW = {"test_the_erasure_in_other_archives_can_be_turned_off"}
 
 
 def delete_ann(prosody):
     prosody.ctl("shell", "user", "delete", ANN)
-
-
-def write_archive(prosody, host, archive, contact, ages):
-    """In the format of the internal storage. archive: STORE/OWNER. ages: in seconds. Returns the folder of the host."""
-    folder = prosody.data / host.replace(".", "%2e")
-    (folder / archive).parent.mkdir(parents=True, exist_ok=True)
-    (folder / f"{archive}.list").write_text(
-        "".join(
-            f'item({{ name = "message", attr = {{}}, key = "{age}", when = {int(time.time()) - age}, with = "{contact}"'
-            " });\n"
-            for age in ages
-        )
-    )
-    return folder
 
 
 def converse(ann, bob, secret, rounds):
@@ -79,7 +48,16 @@ def test_results_equal_those_of_the_sql_module(site):
     prosody, seed = site.prosody(SQLITE), os.environ.get("SEED", "1")
     steps = "2000" if IS_FULL else "100"
     check("no difference" in prosody.ctl("mod_compare", seed, steps, timeout=900), "the comparison has not run")
+
+    held = site.prosody(SQLITE)
+    with site.hold(held, ""):
+        check("no difference" in held.ctl("mod_compare", seed, steps, timeout=900), "the comparison has not run")
     return f"Prosody {prosody.version}"
+
+
+def test_users_see_the_same_as_with_the_sql_module(site):
+    """`make prosody-histories` plays more."""
+    compare_history(site, int(os.environ.get("SEED", "1")))
 
 
 def live_through_a_day(prosody, secret, at_noon):
@@ -315,28 +293,6 @@ def test_an_existing_server_moves_its_archives(site):
             equal(prosody.files_with("MOVED"), [], "Prosody's files with her texts")
 
 
-def test_an_import_says_what_it_has_left_out_or_put_late(site):
-    prosody = site.prosody()
-    config = prosody.folder / "prosody.cfg.lua"
-    config.write_text(config.read_text() + 'storage = "internal"\n')  # in the section of the rooms
-    check(
-        "'internal' has no messages" in prosody.ctl("mod_storage_lethe", "import", "internal"),
-        "an empty source is not reported",
-    )
-    write_archive(prosody, HOST, "archive/ann", BOB, ages=[3600])
-    write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
-    site.cluster.node(1).insist(
-        "POST",
-        site.channel_path(prosody, f"{HOST}/ann/archive") + "/messages",
-        body={"payload": "newer", "from_uid": ANN, "client_msg_no": "1"},
-    )
-    output = prosody.ctl("mod_storage_lethe", "import", "internal")
-    check(f"{ROOMS}: not moved" in output and "1 come after newer messages" in output, output)
-    equal(
-        re.findall(r"old copies: (.*)", output), [f"{prosody.data}/{HOST}/archive"], "the folders that may be removed"
-    )
-
-
 def test_messages_expire_unless_they_are_held(site):
     prosody, year = site.prosody(), 366 * 86400
     stores = (
@@ -349,10 +305,14 @@ def test_messages_expire_unless_they_are_held(site):
         (folder / "cron.dat").write_text(f'return {{ ["{module}/remove_expired_messages"] = 1 }}')  # the task is due
     prosody.ctl("mod_storage_lethe", "import", "internal")
     with site.hold(prosody, f"{HOST}/ann/archive"), prosody:
-        wait_for_log(prosody, "A legal hold in Lethe has prevented 'delete' in the store archive")
+        wait_for_log(prosody, "A legal hold in Lethe keeps what Prosody has deleted")
         wait_for_log(prosody, "Deleted 2 expired messages")
-    for name, count in ((f"{HOST}/ann/archive", 3), (f"{HOST}/bob/archive", 1), (f"{ROOMS}/team/muc_log", 1)):
-        equal(site.channel(prosody, name)["message_count"], count, f"the messages of {name}")
+        for name, count in ((f"{HOST}/ann/archive", 3), (f"{HOST}/bob/archive", 1), (f"{ROOMS}/team/muc_log", 1)):
+            wait_for_count(site, prosody, name, count)
+        with Client(prosody, "ann") as ann:
+            equal(ann.query().total, 1, "the messages that Ann reads")
+    with prosody:
+        wait_for_count(site, prosody, f"{HOST}/ann/archive", 1)
 
 
 def test_a_full_archive_loses_its_oldest_messages(site):
@@ -360,20 +320,6 @@ def test_a_full_archive_loses_its_oldest_messages(site):
         for number in range(5):
             ann.send(BOB, str(number))
         equal(ann.texts(), ["2", "3", "4"], "the archive")
-
-
-def test_the_delete_of_an_empty_store_reaches_the_delete_log(site):
-    """Someone may have emptied the store by mistake. An undo of that must know of Prosody's delete."""
-    with site.prosody() as prosody, User(prosody, "ann") as ann:
-        ann.send(BOB, "while you were away")
-        node, deletes = site.cluster.node(1), site.channel_path(prosody, f"{HOST}/bob/offline") + "/deletes"
-        node.insist("POST", deletes, {"keep": 0}, expect=200)
-
-        def counts():
-            return [one["deleted_count"] for one in node.insist("GET", f"{deletes}?all=true").json["deletes"]]
-
-        with User(prosody, "bob"):  # a login empties the offline store
-            wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
 
 
 def test_the_erasure_in_other_archives_can_be_turned_off(site):
@@ -385,33 +331,6 @@ def test_the_erasure_in_other_archives_can_be_turned_off(site):
         equal(site.channel(prosody, f"{HOST}/ann/archive")["message_count"], 0, "the messages in her own archive")
         with User(prosody, "bob") as bob:
             equal((bob.received, bob.texts()), (["hello"], ["hello"]), "the offline messages and the archive")
-
-
-def test_an_erasure_under_a_legal_hold_finishes_after_it(site):
-    prosody, hour_ago, room = site.prosody(), int(time.time()) - 3600, f"{ROOMS}/team/muc_log"
-    site.cluster.node(1).insist(
-        "POST",
-        site.channel_path(prosody, room) + "/messages",
-        body={"payload": "old", "from_uid": ANN, "client_msg_no": "1", "timestamp": hour_ago * 1000},
-    )
-    with site.hold(prosody, room), prosody:
-        with User(prosody, "ann") as ann:
-            ann.join()
-            ann.send(ROOM, "new")
-            check(not ann.retract(next(iter(ann.archive(room=ROOM)))), "a held message was retracted")
-            check("A legal hold in Lethe has prevented 'set'" in prosody.log(), "the log does not say why")
-        delete_ann(prosody)
-        wait_for_log(prosody, "had to leave messages that are under a legal hold")
-        wait_for_log(prosody, "-archives.json")
-    equal(erasure_files(prosody, "*-sent.json"), [], "the certificate for held messages")
-
-    # Make the deletion older than the second message, which is then one of the next owner of the name.
-    (file,) = erasure_files(prosody, "*.pending")
-    file.write_text(json.dumps({**json.loads(file.read_text()), "deleted_at": hour_ago}))
-    with prosody:
-        wait_for_certificates(prosody, 2)
-    state = site.channel(prosody, room)
-    equal((state["first_seq"], state["message_count"]), (2, 1), "what is left in the room")
 
 
 def test_a_node_must_prove_its_name(site):
@@ -462,5 +381,6 @@ def test_an_account_that_is_deleted_during_a_misconfiguration_is_erased_later(si
 
 
 if __name__ == "__main__":
-    TESTS = {name: test for name, test in tests_in(globals()).items() if IS_FULL or sys.argv[1:] or name not in SLOW}
+    ALL = tests_in({**globals(), **vars(deletes), **vars(reads), **vars(moves)})
+    TESTS = {name: test for name, test in ALL.items() if IS_FULL or sys.argv[1:] or name not in SLOW}
     sys.exit(Runner(sys.argv[1:]).run_all(TESTS, new_site).finish())

@@ -3,12 +3,14 @@
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import socket
 
 from tests.lib import PATIENCE, ROOT, Skip, background, check, free_port, run, wait_until
 
 HOST, ROOMS = "localhost", "rooms.localhost"
+ROUTINE = r"\tdebug\t|\tinfo\t(Client |Authenticated )"  # lines of the log that explain no failure
 CONFIG = """
 run_as_root = true
 data_path = "{folder}/data"
@@ -21,7 +23,7 @@ c2s_ports = {{ {port} }}
 c2s_require_encryption = false
 allow_unencrypted_plain_auth = true
 authentication = "internal_plain"
-modules_enabled = {{ "saslauth", "roster", "disco", "ping", "mam", "carbons", "smacks", "admin_shell" }}
+modules_enabled = {{ "saslauth", "roster", "disco", "ping", "mam", "carbons", "smacks", "admin_shell", "control" }}
 modules_disabled = {{ "s2s" }}
 {options}
 VirtualHost "{host}"
@@ -94,13 +96,13 @@ class Prosody:
         with contextlib.ExitStack() as stack:
             process = stack.enter_context(background([*self.command("prosody"), "-F"], self.folder / "output"))
             wait_until(is_listening, PATIENCE, "Prosody listens", pause=0.02)
-            self.stack = stack.pop_all()
+            self.pid, self.stack = process.pid, stack.pop_all()
         return self
 
     def __exit__(self, _kind, fault, _trace):
         self.stack.close()
         if fault is not None:
-            lines = [line for line in self.log().splitlines() if "\tdebug\t" not in line]
+            lines = [line for line in self.log().splitlines() if not re.search(ROUTINE, line)]
             fault.add_note("\n".join(["--- log of Prosody", *lines[-25:]]))
         else:
             check("stack traceback" not in self.log(), self.log().partition("stack traceback")[0][-1000:])

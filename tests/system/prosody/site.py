@@ -7,12 +7,73 @@ import re
 import shutil
 import tempfile
 
-from tests.lib import LETHECTL, LETHED, PATIENCE, run, search, wait_until
+from tests.lib import LETHECTL, LETHED, PATIENCE, equal, run, search, wait_until
+from tests.lib.proxy import Proxy
 from tests.system.proxy.run import guide, install
 
-from .server import Prosody, installation
+from .client import Client, error_of
+from .server import HOST, Prosody, installation
 
 NUMBERS = itertools.count(1)
+
+
+def control(prosody, action, value):
+    """Has mod_control.lua do an action."""
+    with contextlib.closing(Client(prosody, "admin")) as admin:
+        request = f"<control xmlns='test' action='{action}' value='{value}'/>"
+        equal(error_of(admin.ask(f"<iq type='set' id='control' to='{HOST}'>{request}</iq>")), None, action)
+
+
+def erasure_files(prosody, pattern):
+    return sorted((prosody.data / "lethe-erasures" / HOST).glob(pattern))
+
+
+def wait_for_certificates(prosody, count):
+    wait_until(
+        lambda: len(erasure_files(prosody, "*.json")) == count and not erasure_files(prosody, "*.pending"),
+        3 * PATIENCE,
+        f"Prosody saves {count} certificates",
+    )
+
+
+def wait_for_log(prosody, text):
+    wait_until(lambda: text in prosody.log(), PATIENCE, f"Prosody logs '{text}'")
+
+
+def wait_for_count(site, prosody, name, count):
+    wait_until(lambda: site.channel(prosody, name)["message_count"] == count, PATIENCE, f"{name} has {count} messages")
+
+
+class Network:
+    """The way from Prosody to the nodes, for a server that has `option`. Each fault lasts for a block."""
+
+    def __init__(self, nodes):
+        self.proxy = Proxy({(0, node.id): node.port for node in nodes})
+        addresses = ", ".join(f'"https://127.0.0.1:{port}"' for port in self.proxy.ports.values())
+        self.option = f"lethe_servers = {{ {addresses} }}\n"
+
+    @contextlib.contextmanager
+    def fault(self, links=None, **rules):
+        for link in links or self.proxy.ports:
+            self.proxy.fault(*link, **rules)
+        try:
+            yield
+        finally:
+            for link in links or self.proxy.ports:
+                self.proxy.fault(*link)
+
+    def slow(self):
+        return self.fault(delay=0.03)
+
+    def frozen(self, node=None):
+        """All that was sent meanwhile arrives afterwards."""
+        return self.fault(node and [(0, node.id)], delay=3600)
+
+    def down(self):
+        return self.fault(refuse=True)
+
+    def close(self):
+        self.proxy.close()
 
 
 class Site:
@@ -35,13 +96,16 @@ class Site:
         return f'{options}lethe_channels = "7/xmpp/{prosody.folder.name}/"\n'
 
     def prosody(self, more_options="", uses_lethe=True):
-        """A server with the accounts ann, bob and cy. It is not started yet."""
+        """A server with the accounts admin, ann, bob and cy. It is not started yet."""
         prosody = Prosody(self.folder / f"server-{next(NUMBERS)}")
-        prosody.add_accounts("ann", "bob", "cy")
+        prosody.add_accounts("admin", "ann", "bob", "cy")
         shutil.copy(self.ca_file, prosody.folder / "lethe-ca.crt")
         (prosody.folder / "lethe.token").write_text(self.token)
         prosody.configure((self.options(prosody) if uses_lethe else "") + more_options)
         return prosody
+
+    def network(self):
+        return contextlib.closing(Network(self.cluster.nodes))
 
     def ctl(self, *words):
         node = self.cluster.awake()[0]
@@ -59,6 +123,18 @@ class Site:
 
     def channel(self, prosody, name):
         return self.cluster.awake()[0].insist("GET", self.channel_path(prosody, name), expect=200).json
+
+    def store(self, prosody, name, messages):
+        """Sends messages to an archive without Prosody. Returns the results."""
+        path = self.channel_path(prosody, name) + "/messages:batch"
+        return self.cluster.awake()[0].insist("POST", path, {"messages": messages}, expect=200).json["results"]
+
+    def message_counts(self, prosody):
+        """{HOST/OWNER/STORE: number} for the channels that have messages."""
+        prefix = f"xmpp/{prosody.folder.name}/"
+        path = f"/v1/channels?channel_type=7&channel_prefix={prefix}&include_empty=false&limit=1000"
+        channels = self.cluster.awake()[0].insist("GET", path, expect=200).json["channels"]
+        return {channel["channel_id"].removeprefix(prefix): channel["message_count"] for channel in channels}
 
     @contextlib.contextmanager
     def hold(self, prosody, name):

@@ -1,0 +1,181 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What Prosody has deleted is never served again, and nothing else is deleted: under a hold, and while Lethe is slow or
+down. history.py draws such cases at random. These are the ones that need an exact order. run.py runs them."""
+import time
+
+from tests.lib import PATIENCE, check, equal, wait_until
+
+from .client import Client, destroy_xml, message_xml
+from .server import HOST, ROOMS
+from .site import control, erasure_files, wait_for_certificates, wait_for_count, wait_for_log
+from .user import ROOM, Phone
+
+ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
+ROOM_LOG = f"{ROOMS}/team/muc_log"
+NO_TOMBSTONES = "muc_tombstones = false\n"
+
+
+def wait_for_texts(client, texts):
+    wait_until(lambda: len(client.texts()) >= len(texts), PATIENCE, f"{client.name} gets {texts}")
+    equal(client.texts(), texts, f"what {client.name} has received")
+
+
+def test_the_next_owners_of_a_held_room_and_account_start_empty_and_keep_their_messages(site):
+    prosody = site.prosody(NO_TOMBSTONES)
+    with site.hold(prosody, ""), prosody:
+        with Client(prosody, "ann") as ann:
+            ann.join(ROOM)
+            for to in (ROOM, BOB):
+                ann.send(to, "old")
+            ann.ask(destroy_xml(ROOM))
+        for action in ("delete", "register"):
+            control(prosody, action, "ann")
+
+        # With Prosody 0.12, these usually have the same second as the old ones.
+        with Client(prosody, "ann") as ann, Client(prosody, "bob") as bob:
+            ann.join(ROOM, history=5)
+            for to in (ROOM, BOB):
+                ann.send(to, "new")
+            equal((ann.texts(), bob.texts()), (["new"], ["new"]), "what they have received")
+            equal([ann.archived(), ann.archived(ROOM), bob.archived()], 3 * [["new"]], "the archives")
+
+        wait_until(lambda: prosody.log().count("under a legal hold. It is") == 2, PATIENCE, "the hold stops both jobs")
+        equal(erasure_files(prosody, "*.json"), [], "the certificates")
+        equal(site.channel(prosody, ROOM_LOG)["message_count"], 2, "what the hold keeps of the room")
+
+    with prosody:
+        wait_for_certificates(prosody, 2)
+        left = {ROOM_LOG: 1, f"{HOST}/ann/archive": 1, f"{HOST}/bob/archive": 1}
+        wait_until(lambda: site.message_counts(prosody) == left, PATIENCE, "only the new messages are left")
+
+
+def test_an_erasure_that_begins_late_spares_the_next_owner(site):
+    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "bob") as bob:
+        with Client(prosody, "ann") as ann:
+            ann.send(BOB, "old")
+        with network.frozen():
+            for action in ("delete", "register"):
+                control(prosody, action, "ann")
+            ann = Client(prosody, "ann")
+            ann.begin(message_xml(BOB, "new"))
+        with ann:
+            wait_for_certificates(prosody, 2)
+            equal((ann.archived(), bob.archived()), (["new"], ["new"]), "the archives")
+
+
+def test_a_message_that_arrives_after_the_end_of_its_room_is_not_in_the_next_one(site):
+    """The request waits on the way to the first node, and its retry stores nothing until the room has ended."""
+    with site.network() as network, site.prosody(NO_TOMBSTONES + network.option) as prosody:
+        with Client(prosody, "ann") as ann, Client(prosody, "bob") as bob, Client(prosody, "cy") as cy:
+            for user in (ann, bob):
+                user.join(ROOM)
+            bob.send(ROOM, "early")
+            with network.frozen():
+                bob.begin(message_xml(ROOM, "late"))
+                ann.ask(destroy_xml(ROOM))
+            bob.ask()
+            cy.join(ROOM, history=5)
+            cy.send(ROOM, "new")
+            equal((cy.texts(), cy.archived(ROOM)), (["new"], ["new"]), "what the next owner sees")
+            wait_for_count(site, prosody, ROOM_LOG, 1)
+
+
+def test_an_expiry_that_finds_no_node_holds_and_is_done_later(site):
+    with site.network() as network:
+        prosody = site.prosody(network.option)
+        with prosody, Client(prosody, "ann") as ann:
+            ann.send(ANN, "expired")
+        (prosody.folder / "lethe.token").write_text("revoked")  # fails at once, where no node would take 15 seconds
+        with prosody:
+            control(prosody, "expire", time.time())
+
+        (prosody.folder / "lethe.token").write_text(site.token)
+        with prosody, Client(prosody, "ann") as ann:
+            equal(ann.archived(), [], "the archive")
+            wait_for_count(site, prosody, f"{HOST}/ann/archive", 0)
+
+
+def test_a_floor_does_not_hide_the_messages_of_another_cluster(site):
+    prosody = site.prosody(NO_TOMBSTONES)
+    with site.hold(prosody, ""), prosody, Client(prosody, "ann") as ann:
+        ann.join(ROOM)
+        ann.send(ROOM, "held")
+        ann.ask(destroy_xml(ROOM))
+        wait_for_log(prosody, "A legal hold in Lethe keeps")
+
+    # To Prosody, a channel that is shorter than its floor looks like that of a new cluster.
+    (record,) = prosody.data.glob("*/lethe_floors/*.dat")
+    check('["floor"] = 1;' in record.read_text(), record.read_text())
+    record.write_text(record.read_text().replace('["floor"] = 1;', '["floor"] = 100;'))
+    with prosody, Client(prosody, "ann") as ann:
+        ann.join(ROOM)
+        equal(ann.archived(ROOM), [], "the archive")
+        check(record.exists(), "the floor is gone, although Lethe has not deleted its messages")
+        ann.send(ROOM, "new")
+        equal(ann.archived(ROOM)[-1], "new", "the last message")
+
+
+def test_the_end_of_an_empty_room_reaches_the_delete_log(site):
+    """Someone may have emptied the channel by mistake. An undo of that must know of Prosody's delete."""
+    with site.prosody() as prosody, Client(prosody, "ann") as ann:
+        ann.join(ROOM)
+        ann.send(ROOM, "hello")
+        node, deletes = site.cluster.node(1), site.channel_path(prosody, ROOM_LOG) + "/deletes"
+        node.insist("POST", deletes, {"keep": 0}, expect=200)
+        ann.ask(destroy_xml(ROOM))
+
+        def counts():
+            return [one["deleted_count"] for one in node.insist("GET", f"{deletes}?all=true").json["deletes"]]
+
+        wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
+
+
+def test_offline_messages_are_delivered_once_under_a_hold(site):
+    prosody = site.prosody()
+    with site.hold(prosody, ""), prosody, Client(prosody, "ann") as ann:
+        for text in ("first", "second"):
+            ann.send(BOB, text)
+            with Client(prosody, "bob") as bob:
+                wait_for_texts(bob, [text])
+
+
+def test_a_login_that_is_given_up_leaves_the_offline_messages_to_the_next_one(site):
+    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "ann") as ann:
+        ann.send(BOB, "hello")
+        with network.frozen():
+            impatient = Client(prosody, "bob")
+            impatient.begin("<presence/>")
+            bob = Client(prosody, "bob")  # replaces the session with the same resource
+            bob.begin("<presence/>")
+            impatient.close()
+        wait_for_texts(bob, ["hello"])
+        bob.close()
+
+
+def test_offline_messages_follow_a_login_during_an_outage(site):
+    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "ann") as ann:
+        ann.send(BOB, "hello")
+        with network.down():
+            bob = Client(prosody, "bob")
+            bob.ask("<presence/>")
+        wait_for_texts(bob, ["hello"])
+        bob.close()
+
+
+def test_a_timer_does_not_stop_the_server_while_lethe_is_silent(site):
+    """No clock is needed: the timers must end while the nodes are still silent, long before a request gives up."""
+    with site.network() as network, site.prosody(network.option + "smacks_hibernation_time = 1") as prosody:
+        texts = [f"unacknowledged {number}" for number in range(20)]
+        with Client(prosody, "ann") as ann:
+            phone = Phone(prosody, "bob")
+            for text in texts:
+                ann.send(BOB, text)
+
+            with network.frozen():
+                phone.socket.close()
+                control(prosody, "append_from_timer", 100)
+                wait_for_log(prosody, "The timer has ended")
+                wait_for_log(prosody, "Hibernating too long")
+                ann.ask()
+            with Client(prosody, "bob") as bob:
+                wait_for_texts(bob, texts)

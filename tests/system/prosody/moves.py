@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An administrator moves archives into Lethe and out again. run.py runs these tests."""
+import contextlib
+import re
+import shutil
+import sqlite3
+import time
+
+from tests.lib import PATIENCE, check, equal, run, wait_until
+
+from .client import Client
+from .server import HOST, ROOMS
+from .site import control, erasure_files, wait_for_certificates, wait_for_log
+from .user import ROOM
+
+ANN, BOB, CY = f"ann@{HOST}", f"bob@{HOST}", f"cy@{HOST}"
+SQL_FILE = 'sql = { driver = "SQLite3", database = "db" }\n'
+
+
+def write_items(prosody, host, archive, items):
+    """In the format of the internal storage. archive: STORE/OWNER. items: of (key, time, contact, Lua text). Returns
+    the folder of the host."""
+    folder = prosody.data / host.replace(".", "%2e")
+    (folder / archive).parent.mkdir(parents=True, exist_ok=True)
+    (folder / f"{archive}.list").write_text(
+        "".join(
+            f'item({{ {{ "{text}", name = "body", attr = {{}} }}, name = "message", attr = {{}}, key = "{key}",'
+            f' when = {when}, with = "{contact}" }});\n'
+            for key, when, contact, text in items
+        )
+    )
+    return folder
+
+
+def write_archive(prosody, host, archive, contact, ages):
+    """ages: in seconds."""
+    return write_items(prosody, host, archive, [(age, int(time.time()) - age, contact, "hello") for age in ages])
+
+
+def copy(prosody, direction, other):
+    """Returns the exit code and the output."""
+    words = [*prosody.command("prosodyctl"), "mod_storage_lethe", direction, other]
+    return tuple(run(words, 120, may_fail=True, cwd=prosody.folder)[:2])
+
+
+def left_out(output):
+    return re.findall(r"LEFT OUT: (.*)", output)
+
+
+def test_an_import_goes_on_after_what_it_cannot_copy(site):
+    prosody, now = site.prosody(), int(time.time())
+    items = [
+        ("1970", 90, BOB, "first"),
+        ("huge", now - 5, BOB, "&" * 300000),
+        ("escaped", now - 4, BOB, "'" * 200000),
+        ("latin-1", now - 3, "\\233", "SECRET"),
+        ("future", now + 10**9, BOB, "future"),
+        ("last", now - 1, BOB, "last"),
+    ]
+    folder = write_items(prosody, HOST, "archive/ann", items)
+    (folder / "archive/bob.list").write_text("item({ damaged")
+    write_archive(prosody, HOST, "archive/cy", ANN, ages=[1])
+
+    for copied in (5, 0):
+        code, output = copy(prosody, "import", "internal")
+        names = [re.search(r'"(.*?)"|/(bob)/', line)[0].strip('"/') for line in left_out(output)]
+        equal((code, sorted(names)), (1, ["bob", "huge", "latin-1"]), output[-2000:])
+        check(f"archive: {copied} messages copied" in output and "SECRET" not in output, output[-2000:])
+    with prosody, Client(prosody, "ann") as ann:
+        equal(ann.query().ids, ["1970", "escaped", "future", "last"], "Ann's archive")
+
+
+def test_an_import_goes_on_after_a_damaged_row(site):
+    prosody = site.prosody(SQL_FILE)
+    code, output = copy(prosody, "import", "sql")  # also creates the tables
+    check(code == 1 and "'sql' has no messages" in output, output)
+
+    with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
+        database.executemany(
+            'INSERT INTO prosodyarchive (host, user, store, key, "when", "with", type, value) '
+            "VALUES ('localhost', 'ann', 'archive', ?, 1700000000, '', 'xml', ?)",
+            [("a", "<message/>"), ("b", "<message"), ("c", "<message/>")],
+        )
+    code, output = copy(prosody, "import", "sql")
+    check(code == 1 and "2 messages copied" in output and "the item number 2 of" in output, output)
+
+
+def test_an_import_says_what_it_has_put_late(site):
+    prosody = site.prosody()
+    write_archive(prosody, HOST, "archive/ann", BOB, ages=[3600])
+    site.store(prosody, f"{HOST}/ann/archive", [{"payload": "newer", "from_uid": ANN}])
+    output = prosody.ctl("mod_storage_lethe", "import", "internal")
+    check("1 come after newer messages" in output, output)
+    equal(re.findall(r"old copies: (.*)", output), [f"{prosody.data}/{HOST}/archive"], "the folders to remove")
+
+
+def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
+    """The first two are named by the import too. A reload of the configuration does not move a store."""
+    old_name = 'archive_store = "archive2"\n'
+    prosody = site.prosody(old_name)
+    config = prosody.folder / "prosody.cfg.lua"
+    config.write_text(config.read_text() + 'storage = "internal"\n')  # in the section of the rooms
+    code, output = copy(prosody, "import", "internal")
+    check(code == 1 and f"'archive2' of {HOST}" in output and f"'muc_log' of {ROOMS}" in output, output)
+
+    with prosody:
+        with Client(prosody, "ann") as ann:
+            ann.send(BOB, "ERASED")
+        with Client(prosody, "cy") as cy:
+            cy.send(BOB, "kept")
+        moved = 'storage = { archive2 = "lethe", muc_log = "lethe", offline = "lethe" }\n'
+        prosody.configure(site.options(prosody) + old_name + moved)
+        prosody.ctl("shell", "config", "reload")
+        control(prosody, "delete", "ann")
+        wait_until(lambda: prosody.log().count("is not open in Lethe") == 2, PATIENCE, "both jobs say what is wrong")
+    equal(erasure_files(prosody, "*.json"), [], "the certificates")
+
+    prosody.ctl("mod_storage_lethe", "import", "internal")
+    with prosody, Client(prosody, "bob") as bob:
+        wait_for_certificates(prosody, 2)
+        equal(bob.archived(), ["kept"], "Bob's archive")
+
+
+def read_all(prosody):
+    with contextlib.closing(Client(prosody, "bob")) as bob:
+        return bob.query(), bob.query(ROOM)
+
+
+def test_a_server_moves_out_with_what_its_users_can_read(site):
+    prosody = site.prosody(SQL_FILE)
+    old_copies = write_archive(prosody, HOST, "archive/bob", ANN, ages=[7200, 3600]) / "archive"
+    prosody.ctl("mod_storage_lethe", "import", "internal")
+    site.cluster.node(1).insist("DELETE", site.channel_path(prosody, f"{HOST}/bob/archive") + "/messages/1")
+
+    with site.hold(prosody, ""):
+        with prosody, Client(prosody, "cy") as cy:
+            with Client(prosody, "ann") as ann:
+                for user, text in ((cy, "kept"), (ann, "ERASED")):
+                    user.join(ROOM)
+                    user.send(ROOM, text)
+                    user.send(BOB, text)
+            control(prosody, "delete", "ann")
+            wait_for_log(prosody, "under a legal hold")
+            before = [page._replace(total=None) for page in read_all(prosody)]
+        equal([len(page.ids) for page in before], [2, 1], "the number of messages")
+
+        # The old copies have a message that was deleted since.
+        code, output = copy(prosody, "export", "internal")
+        check(code == 1 and "/bob/archive: the destination has other messages" in output, output)
+        shutil.rmtree(old_copies)
+        for destination in ("internal", "internal", "sql", "sql"):
+            check("The export is complete" in prosody.ctl("mod_storage_lethe", "export", destination), "not complete")
+
+        # The way back in finds all that it was given.
+        output = prosody.ctl("mod_storage_lethe", "import", "sql")
+        equal(set(re.findall(r"(\d+) messages copied", output)), {"0"}, output)
+
+    equal(prosody.files_with("ERASED"), [], "the files with erased texts")
+    for storage in ("internal", "sql"):
+        stores = ", ".join(f'{store} = "{storage}"' for store in ("archive", "muc_log", "offline"))
+        prosody.configure(f'{SQL_FILE}storage = {{ {stores} }}\narchive_expires_after = "1y"')
+        with prosody:
+            equal([page._replace(total=None) for page in read_all(prosody)], before, f"the archives in {storage}")
+            with Client(prosody, "bob") as bob:
+                equal(bob.texts(), ["kept"], "the offline messages")
