@@ -2,6 +2,10 @@
 // The status page. It uses the public API of this node (see /openapi.json). It stores only a token, in this tab, and
 // the theme. Text from the server is always inserted as text, never as HTML. Times are in UTC. The URL fragment says
 // what is shown, so that it can be shared: #slots/5, #nodes/3, #channels/2/room-1 and #channels/2/room-1/from/100.
+//
+// The page is a copy that no delete reaches, so it keeps no message and no name of a channel beyond the next update.
+// Each update replaces all parts of the visible view, with an error if need be. The other views are empty, and so are
+// all views of a hidden tab.
 "use strict";
 
 const POLL_MS = 2000;
@@ -13,14 +17,16 @@ const $ = (id) => document.getElementById(id);
 const state = {
   view: "overview",
   words: [], // the parts of the URL fragment after the view
+  visit: 0, // see refresh
   paused: false,
   timer: 0,
   updated: 0,
-  problem: null,
   cluster: null,
-  slots: [],
-  alarms: [],
-  unreachable: [],
+  slots: null, // null: unknown
+  alarms: null, // the reply to /v1/alarms, or the Problem of that request
+  channelQuery: "", // the filters, as they were submitted
+  auditQuery: "",
+  knownChannel: null, // the path of the channel that is shown, if it exists
   sampled: null, // the node that the samples are from
   samples: [],
   history: {}, // the points of each chart
@@ -41,7 +47,7 @@ class Problem extends Error {
   }
 }
 
-async function ask(path, options = {}) {
+async function request(path, options = {}) {
   const headers = new Headers({ Accept: options.accept || "application/json" });
   const token = sessionStorage.getItem("lethe-token");
   if (token) headers.set("Authorization", "Bearer " + token);
@@ -59,6 +65,13 @@ async function ask(path, options = {}) {
   } finally {
     clearTimeout(timer);
   }
+}
+
+// Like request, but never returns after the visit has ended: a late reply must not be drawn over a newer one.
+async function ask(path, options) {
+  const visit = state.visit, reply = request(path, options);
+  await Promise.allSettled([reply]);
+  return visit === state.visit ? reply : new Promise(() => {});
 }
 
 // ---- drawing --------------------------------------------------------------------------------------------------------
@@ -94,8 +107,8 @@ function watchPresses() {
 
 const isPressedIn = (place) => press !== null && performance.now() < press.end && place.contains(press.target);
 
-// Replaces the contents of element `id`, as soon as no link or button in it is pressed. Keeps the focus on the element
-// with the same data-key.
+// Replaces the contents of element `id`, as soon as no link or button in it is pressed. Equal contents stay, and with
+// them the selection. An element takes the focus, the typed text and the open state of that with the same data-key.
 function fill(id, ...nodes) {
   const place = $(id), focused = document.activeElement;
   clearTimeout(postponedFills.get(id));
@@ -103,15 +116,39 @@ function fill(id, ...nodes) {
     postponedFills.set(id, setTimeout(fill, 50, id, ...nodes));
     return;
   }
-  const key = focused && place.contains(focused) ? focused.getAttribute("data-key") : null;
-  place.replaceChildren(...nodes.flat().filter((node) => node !== null));
-  if (key) {
-    const again = [...place.querySelectorAll("[data-key]")].find((node) => node.dataset.key === key);
-    if (again) again.focus({ preventScroll: true });
+
+  const fresh = place.cloneNode(false);
+  fresh.append(...nodes.flat().filter((node) => node !== null));
+  const before = new Map([...place.querySelectorAll("[data-key]")].map((node) => [node.dataset.key, node]));
+  let again = null;
+  for (const node of fresh.querySelectorAll("[data-key]")) {
+    const old = before.get(node.dataset.key);
+    if (old === focused) again = node;
+    if (old?.open) node.open = true;
+    if (old instanceof HTMLInputElement) node.value = old.value;
   }
+  if (fresh.isEqualNode(place)) return;
+
+  place.replaceChildren(...fresh.childNodes);
+  again?.focus({ preventScroll: true });
 }
 
 const empty = (text) => el("p", { class: "empty" }, text);
+
+// Fills element `id` with what `draw` returns, or else with its error. So a part that fails keeps nothing old, and
+// stops no other part.
+async function drawPart(id, draw) {
+  try {
+    fill(id, ...[await draw()].flat());
+  } catch (problem) {
+    fill(id, empty(explain(problem)));
+  }
+}
+
+const isDenied = (problem) => problem.status === 401 || problem.status === 403;
+const explain = (problem) => isDenied(problem)
+  ? `Access denied: ${problem.message}. Use the Token button to enter a token.`
+  : problem.message;
 
 // Each column has a name, a function `of` that returns its cell for a row, and optionally a class.
 function table(columns, rows, none) {
@@ -126,7 +163,7 @@ const twoLines = (first, second) => el("div", {}, first, muted("div", second));
 const definitions = (pairs) => el("dl", {}, pairs.flatMap(([term, text]) => [el("dt", {}, term), el("dd", {}, text)]));
 const slotLink = (slot) => el("a", { href: "#slots/" + slot }, String(slot));
 
-const count = (n) => n === null ? "unknown" : Number(n).toLocaleString("en").replaceAll(",", "\u202f");
+const count = (n) => (n ?? null) === null ? "unknown" : Number(n).toLocaleString("en").replaceAll(",", "\u202f");
 const counted = (n, word) => [count(n), word + (n === 1 ? "" : "s")];
 const plural = (n, word) => counted(n, word).join(" ");
 const rounded = (n) => n.toFixed(n < 10 ? 1 : 0);
@@ -211,9 +248,10 @@ function mean(name) {
 }
 
 // Adds a sample. Behind a proxy, each reply can come from another node. The counters of two nodes must not be mixed.
+// node is null if the metrics could not be read. The old samples then no longer describe the present.
 function remember(metrics, node) {
   if (node !== state.sampled) {
-    if (state.sampled !== null && metrics.at - state.samples.at(-1).at < SAMPLED_SILENT_MS) return;
+    if (node !== null && state.sampled !== null && metrics.at - state.samples.at(-1).at < SAMPLED_SILENT_MS) return;
     Object.assign(state, { sampled: node, samples: [], history: {} });
     $("sampled").textContent = node === null ? "" : "of node " + node;
   }
@@ -256,8 +294,18 @@ function spark(points, label) {
   const top = Math.max(...points, 1e-9);
   const x = (i) => (100 * (HISTORY - points.length + i) / (HISTORY - 1)).toFixed(2);
   const y = (value) => (38 - 36 * value / top).toFixed(2);
-  const line = "M" + points.map((value, i) => `${x(i)} ${y(value)}`).join("L");
-  const area = `${line}L100 40L${x(0)} 40Z`;
+
+  // An unknown value is a gap in the line.
+  const runs = [];
+  for (const [i, value] of points.entries()) {
+    if (value === null) continue;
+    if (i === 0 || points[i - 1] === null) runs.push([]);
+    runs.at(-1).push(i);
+  }
+  const lineOf = (run) => "M" + run.map((i) => `${x(i)} ${y(points[i])}`).join("L");
+  const line = runs.map(lineOf).join("");
+  const area = runs.map((run) => `${lineOf(run)}V40H${x(run[0])}Z`).join("");
+
   return svg("svg",
     { class: "spark", viewBox: "0 0 100 40", preserveAspectRatio: "none", role: "img", "aria-label": label },
     svg("path", { class: "area", d: area }),
@@ -301,20 +349,27 @@ function slotState(slot) {
   return slot.degraded ? "warn" : "ok";
 }
 
-// Returns the text and the class for the overall health, by the same rule as `lethectl status`.
+// Returns the text and the class for the overall health, by the same rule as `lethectl status`. The cluster is healthy
+// only if nothing is unknown.
 function health() {
-  const { slots, nodes } = state.cluster;
+  const { slots, nodes } = state.cluster, { alarms = [], unreachable = [] } = state.alarms;
   const nodesIn = (name) => nodes.filter((node) => node.state === name).length;
+  const slotsThat = (test) => (state.slots ?? []).filter(test).length;
   const leaderless = slots.total - slots.with_leader;
-  const odd = state.slots.filter((slot) => slotState(slot) === "odd").length;
-  const degraded = Math.max(slots.degraded, state.slots.filter((slot) => slot.degraded).length);
+  const odd = slotsThat((slot) => slotState(slot) === "odd"), unseen = slotsThat((slot) => slotState(slot) === "none");
+  const degraded = Math.max(slots.degraded, slotsThat((slot) => slot.degraded));
+  const active = alarms.filter((alarm) => alarm.active).length;
+
   if (leaderless) return [plural(leaderless, "slot") + " without a leader", "bad"];
   if (odd) return [plural(odd, "slot") + " with different replicas", "bad"];
-  if (state.alarms.length) return [plural(state.alarms.length, "alarm"), "bad"];
+  if (active) return [plural(active, "alarm"), "bad"];
   if (nodesIn("down")) return [plural(nodesIn("down"), "node") + " down", "warn"];
-  if (state.unreachable.length) return [plural(state.unreachable.length, "node") + " not answering", "warn"];
+  if (unreachable.length) return [plural(unreachable.length, "node") + " not answering", "warn"];
   if (degraded) return [plural(degraded, "slot") + " degraded", "warn"];
   if (nodesIn("draining")) return [plural(nodesIn("draining"), "node") + " draining", "warn"];
+  if (state.slots === null) return ["slots unknown", "warn"];
+  if (unseen) return [plural(unseen, "slot") + " unknown", "warn"];
+  if (state.alarms instanceof Error) return ["alarms unknown", "warn"];
   return ["healthy", "ok"];
 }
 
@@ -355,7 +410,7 @@ function nodeCard(node) {
 function judge() {
   const found = { total: 0, current: 0, leaderless: [], unseen: [], missing: [], behind: [], down: new Map() };
   for (const node of state.cluster.nodes) found.total += node.slots;
-  for (const slot of state.slots) {
+  for (const slot of state.slots ?? []) {
     if (slot.leader === 0) found.leaderless.push(slot.slot);
     else if (slot.view !== "leader") found.unseen.push(slot.slot);
     else judgeReplicas(slot, found);
@@ -382,9 +437,16 @@ async function updateTotals() {
   const unknown = (name) => (problem) => [["unknown", name + ": " + problem.message]];
   const stored = await ask("/v1/messages:count", { post: { all: true } }).then(
     (found) => [counted(found.messages, "message"), [bytes(found.bytes), "size of the messages"]], unknown("messages"));
-  state.totalsDue = performance.now() + Math.max(30000, 100 * (performance.now() - began));
+  const due = performance.now() + Math.max(30000, 100 * (performance.now() - began));
   state.totals = stored.concat(await oldestUnpurged().catch(unknown("oldest unpurged delete")));
+  state.totalsDue = due;
   drawOverview();
+}
+
+// Returns the sum of a figure over all slots, or null if it is unknown for one of them.
+function sumOfSlots(name) {
+  const isKnown = (slot) => slot[name] !== null && (slot.view === "leader" || slot.replica_state === "normal");
+  return state.slots?.every(isKnown) ? state.slots.reduce((total, slot) => total + slot[name], 0) : null;
 }
 
 function backupFact(backup, full) {
@@ -396,9 +458,8 @@ function backupFact(backup, full) {
 
 function drawOverview() {
   const { nodes, slots, copies, last_backup: backup } = state.cluster, found = judge();
-  const sum = (name) => state.slots.reduce((total, slot) => total + slot[name], 0);
   const share = (part, whole, name) => [count(part) + " of " + count(whole), name, part < whole];
-  const knowsAll = found.leaderless.length + found.unseen.length === 0;
+  const knowsAll = state.slots !== null && found.leaderless.length + found.unseen.length === 0;
   fill("facts", facts([
     share(nodes.filter((node) => node.state === "up").length, nodes.length, "nodes up"),
     share(slots.with_leader, slots.total, "slots with a leader"),
@@ -408,8 +469,8 @@ function drawOverview() {
   ]));
   fill("totals", facts([
     ...(state.totals || [["–", "messages"]]),
-    counted(sum("channels"), "channel"),
-    counted(sum("delete_log_count"), "delete record"),
+    counted(sumOfSlots("channels"), "channel"),
+    counted(sumOfSlots("delete_log_count"), "delete record"),
   ]));
   fill("service", facts(service()));
   fill("nodes", nodes.map(nodeCard));
@@ -447,6 +508,7 @@ function replicaProblems(found) {
   const addSlots = (slots, describe) => {
     if (slots.length) items.push(el("li", {}, describe(plural(slots.length, "slot")) + ": ", slotLinks(slots)));
   };
+  if (state.slots === null) items.push(el("li", {}, "The replicas are unknown, because the slots could not be read."));
   addSlots(found.leaderless, (slots) => `${slots} without a leader cannot be written`);
   addSlots(found.unseen, (slots) => `The replicas of ${slots} are unknown, because the leader did not answer`);
   addSlots(found.missing, (slots) => `${slots} with a missing replica`);
@@ -486,7 +548,7 @@ function drawNode() {
     fill("node", empty("There is no node " + (state.words[0] || "") + "."));
     return;
   }
-  const rows = state.slots.flatMap((slot) =>
+  const rows = (state.slots ?? []).flatMap((slot) =>
     slot.replicas.filter((replica) => replica.node === node.id).map((replica) => ({ slot, replica })));
   fill("node",
     el("h2", {}, "Node " + node.id),
@@ -504,18 +566,15 @@ function drawNode() {
 // Names the nodes whose items a list lacks.
 const leftOut = (unreachable) => unreachable.map((one) => empty(`Node ${one.node} is left out: ${one.detail}.`));
 
-async function drawAlarms() {
-  try {
-    const { alarms, unreachable } = await ask("/v1/alarms");
-    fill("alarms", table([
-      { name: "Alarm", of: (a) => a.id },
-      { name: "Slots", of: (a) => a.slots.join(", ") },
-      { name: "Since (UTC)", of: (a) => a.raised_at || a.since ? time(a.raised_at || a.since) : "" },
-      { name: "Detail", class: "wrap", of: (a) => a.detail || a.text || "" },
-    ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms."), leftOut(unreachable));
-  } catch (problem) {
-    fill("alarms", empty(problem.code === "not_supported" ? "This version has no alarms." : problem.message));
-  }
+function alarmsPart() {
+  if (state.alarms instanceof Error) throw state.alarms;
+  const { alarms, unreachable } = state.alarms;
+  return [table([
+    { name: "Alarm", of: (a) => a.id },
+    { name: "Slots", of: (a) => a.slots.join(", ") },
+    { name: "Since (UTC)", of: (a) => a.raised_at || a.since ? time(a.raised_at || a.since) : "" },
+    { name: "Detail", class: "wrap", of: (a) => a.detail || a.text || "" },
+  ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms."), leftOut(unreachable)];
 }
 
 // ---- slots ----------------------------------------------------------------------------------------------------------
@@ -537,10 +596,10 @@ function slotTile(slot) {
 function drawSlots() {
   if (!$("slot-legend").childElementCount)
     fill("slot-legend", Object.entries(SLOT_STATES).map(([name, text]) => el("li", { class: name + "-bg" }, text)));
-  fill("slot-grid", state.slots.map(slotTile));
-  const slot = state.slots.find(isSelected);
+  fill("slot-grid", (state.slots ?? []).map(slotTile));
+  const slot = state.slots?.find(isSelected);
   if (slot) drawSlot(slot);
-  else fill("slot-detail");
+  else fill("slot-detail", state.slots === null ? empty("The slots could not be read.") : null);
 }
 
 function drawSlot(slot) {
@@ -560,7 +619,7 @@ function drawSlot(slot) {
         ["complete above", count(slot.delete_log_floor)],
         ["channels", count(slot.channels)],
       ]),
-      card("Digest", [["at index", count(slot.digest_index)], ["value", slot.digest]])),
+      card("Digest", [["at index", count(slot.digest_index)], ["value", slot.digest ?? "unknown"]])),
     el("h3", {}, "Replicas"),
     el("div", { class: "scroll" }, table([
       { name: "Node", class: "num", of: (r) => el("a", { href: "#nodes/" + r.node }, String(r.node)) },
@@ -716,7 +775,7 @@ function stepsOf(progress) {
 }
 
 async function saveCertificate(list, id) {
-  const address = URL.createObjectURL(await ask(list + id + "/certificate", { asFile: true }));
+  const address = URL.createObjectURL(await request(list + id + "/certificate", { asFile: true }));
   el("a", { href: address, download: "certificate-" + id + ".json" }).click();
   setTimeout(() => URL.revokeObjectURL(address), 60000);
 }
@@ -736,7 +795,7 @@ function certificateButton(list, id, progress) {
 // Returns a sentence about the deleted messages that this node has not purged yet. After a restart, their number and
 // size can be unknown.
 function filesText() {
-  if (state.samples.length === 0) return "";
+  if (state.sampled === null) return "";
   const now = state.samples.at(-1);
   const messages = now.get("erasure_pending_messages"), size = now.get("erasure_pending_bytes");
   if (messages === 0) return "";
@@ -749,19 +808,13 @@ function filesText() {
 async function drawConsumers() {
   if (state.asksConsumers) return;
   state.asksConsumers = true;
-  try {
-    const { consumers } = await ask("/v1/consumers");
-    fill("consumers", table([
-      { name: "Consumer", of: (c) => c.name },
-      { name: "Channels", of: (c) => (c.channel_type ?? "*") + "/" + (c.channel_prefix ?? "") + "*" },
-      { name: "Deletes", of: (c) => c.state === "pending" ? "pending for " + ago(c.lag_ms) : "confirmed" },
-      { name: "Last update (UTC)", of: (c) => time(c.updated_at) },
-    ], consumers, "No consumers."));
-  } catch (problem) {
-    fill("consumers", empty(problem.message));
-  } finally {
-    state.asksConsumers = false;
-  }
+  await drawPart("consumers", async () => table([
+    { name: "Consumer", of: (c) => c.name },
+    { name: "Channels", of: (c) => (c.channel_type ?? "*") + "/" + (c.channel_prefix ?? "") + "*" },
+    { name: "Deletes", of: (c) => c.state === "pending" ? "pending for " + ago(c.lag_ms) : "confirmed" },
+    { name: "Last update (UTC)", of: (c) => time(c.updated_at) },
+  ], (await ask("/v1/consumers")).consumers, "No consumers."));
+  state.asksConsumers = false;
 }
 
 function deletesNote(found, shown) {
@@ -776,20 +829,27 @@ function deletedText(record) {
   return what + ", seq " + rangesText(record);
 }
 
-async function drawDeletes() {
-  drawConsumers();
+async function deletesPart() {
   const found = await newestDeletes(), shown = found.deletes.slice(0, DELETES_SHOWN);
   const progressById = await progressOfAll(shown, (d) => d.delete_id, (d) => progressOfDelete(d.delete_id));
   const progressOf = (d) => progressById.get(d.delete_id);
-  $("deletes-note").textContent = deletesNote(found, shown);
-  fill("deletes", table([
+  fill("deletes-note", deletesNote(found, shown));
+  return table([
     { name: "Delete", of: (d) => twoLines(d.delete_id, time(d.deleted_at) + " UTC") },
     { name: "Messages", class: "wrap", of: (d) => twoLines(channelLink(d), deletedText(d)) },
     { name: "Reason", class: "wrap", of: (d) => twoLines(d.reason || "–", d.operator) },
     { name: "State", of: (d) => stepsOf(progressOf(d)) },
     { name: "Waits for", class: "wrap", of: (d) => progressOf(d).waits.map((text) => el("div", {}, text)) },
     { name: "Certificate", of: (d) => certificateButton("/v1/deletes/", d.delete_id, progressOf(d)) },
-  ], shown, "The delete log is empty."));
+  ], shown, found.period ? `No deletes in the last ${found.period}, and too many before.` : "The delete log is empty.");
+}
+
+function drawDeletes() {
+  drawConsumers();
+  return drawPart("deletes", () => deletesPart().catch((problem) => {
+    fill("deletes-note");
+    throw problem;
+  }));
 }
 
 // ---- channels -------------------------------------------------------------------------------------------------------
@@ -798,18 +858,14 @@ const pathOf = (channel) => "/v1/channels/" + nameOf(channel);
 const hashOf = (channel) => "#channels/" + nameOf(channel);
 const channelLink = (channel) => el("a", { href: hashOf(channel) }, channel.channel_type + "/" + channel.channel_id);
 
-async function drawRules() {
-  try {
-    const { rules } = await ask("/v1/retention");
-    fill("rules", table([
-      { name: "Rule", of: (r) => r.name },
-      { name: "Channels", of: (r) => (r.channel_type ?? "*") + "/" + (r.channel_prefix ?? "") + "*" },
-      ...[["Age", "max_age"], ["Messages", "max_messages"], ["Bytes", "max_bytes"], ["Idle time", "max_idle"]].map(
-        ([name, limit]) => ({ name, of: (r) => String(r[limit] ?? "no limit") })),
-    ], rules, "No rules. Messages without a ttl stay, unless their channel has limits of its own."));
-  } catch (problem) {
-    fill("rules", empty(problem.message));
-  }
+async function rulesPart() {
+  const { rules } = await ask("/v1/retention");
+  return table([
+    { name: "Rule", of: (r) => r.name },
+    { name: "Channels", of: (r) => (r.channel_type ?? "*") + "/" + (r.channel_prefix ?? "") + "*" },
+    ...[["Age", "max_age"], ["Messages", "max_messages"], ["Bytes", "max_bytes"], ["Idle time", "max_idle"]].map(
+      ([name, limit]) => ({ name, of: (r) => String(r[limit] ?? "no limit") })),
+  ], rules, "No rules. Messages without a ttl stay, unless their channel has limits of its own.");
 }
 
 function holdState(hold) {
@@ -817,20 +873,18 @@ function holdState(hold) {
   return hold.complete ? "in force" : "incomplete: some slots lack it";
 }
 
-async function drawHolds() {
-  try {
-    const { holds } = await ask("/v1/admin/holds");
-    fill("holds", table([
-      { name: "Hold", of: (h) => h.name },
-      { name: "Channels", of: (h) => (h.channel_type ?? "*") + "/" + (h.channel_id ?? (h.channel_prefix ?? "") + "*") },
-      { name: "State", of: holdState },
-      { name: "Since (UTC)", of: (h) => time(h.set_at) },
-      { name: "Operator", of: (h) => h.operator ?? "" },
-      { name: "Reason", class: "wrap", of: (h) => h.reason },
-    ], holds, "No legal holds."));
-  } catch (problem) {
-    fill("holds", empty(problem.status === 403 ? "Only the role admin sees the list of holds." : problem.message));
-  }
+async function holdsPart() {
+  const { holds } = await ask("/v1/admin/holds").catch((problem) => {
+    throw problem.status === 403 ? new Error("Only the role admin sees the list of holds.") : problem;
+  });
+  return table([
+    { name: "Hold", of: (h) => h.name },
+    { name: "Channels", of: (h) => (h.channel_type ?? "*") + "/" + (h.channel_id ?? (h.channel_prefix ?? "") + "*") },
+    { name: "State", of: holdState },
+    { name: "Since (UTC)", of: (h) => time(h.set_at) },
+    { name: "Operator", of: (h) => h.operator ?? "" },
+    { name: "Reason", class: "wrap", of: (h) => h.reason },
+  ], holds, "No legal holds.");
 }
 
 function channelItem(channel) {
@@ -841,22 +895,13 @@ function channelItem(channel) {
   return el("li", {}, link);
 }
 
-async function findChannels() {
-  drawRules();
-  drawHolds();
-  const query = new URLSearchParams({ limit: "100" });
-  if ($("prefix").value) query.set("channel_prefix", $("prefix").value);
-  if ($("type").value) query.set("channel_type", $("type").value);
-  try {
-    const found = await ask("/v1/channels?" + query);
-    const isFiltered = query.has("channel_prefix") || query.has("channel_type");
-    const none = isFiltered ? "No matching channels." : "There are no channels yet.";
-    fill("channel-list",
-      found.channels.length ? el("ul", { class: "list" }, found.channels.map(channelItem)) : empty(none),
-      found.more ? muted("p", "Only the first 100 are shown. Enter more of the name.") : null);
-  } catch (problem) {
-    fill("channel-list", empty(problem.message));
-  }
+async function channelListPart() {
+  const found = await ask("/v1/channels?limit=100" + state.channelQuery);
+  const none = state.channelQuery ? "No matching channels." : "There are no channels yet.";
+  return [
+    found.channels.length ? el("ul", { class: "list" }, found.channels.map(channelItem)) : empty(none),
+    found.more ? muted("p", "Only the first 100 are shown. Enter more of the name.") : null,
+  ];
 }
 
 function decodePayload(message) {
@@ -955,24 +1000,40 @@ function channelHeading(channel, info) {
 function stripLegend(info, deletes) {
   let text = "deleted messages are red";
   if (info.skipped.length) text += ", seqs that a restore skipped are gray";
-  if (deletes.more) text += " (only the first 1,000 deletes)";
+  if (deletes === null) text += " (only those of this page: the deletes could not be read)";
+  else if (deletes.more) text += " (only the first 1,000 deletes)";
   return el("div", { class: "between" }, ["1", text, count(info.last_seq)].map((part) => el("span", {}, part)));
 }
 
-function pageButtons(channel, info, page) {
-  const first = page.messages[0]?.message_seq ?? 0, last = page.messages.at(-1)?.message_seq ?? 0;
-  const go = (where) => { location.hash = hashOf(channel) + where; };
-  const button = (name, where, usable) =>
-    el("button", { type: "button", "data-key": "go-" + name, disabled: !usable, on: { click: () => go(where) } }, name);
-  const seq = el("input", { inputmode: "numeric", size: 9, "aria-label": "Go to seq", placeholder: "seq" });
+// Returns the first and the last seq that a page covers. A page without messages lies at the seq of its address, so
+// that paging goes on from there after they were deleted.
+function boundsOf(page, side, at) {
+  if (page.messages.length) return { first: page.messages[0].message_seq, last: page.messages.at(-1).message_seq };
+  const first = { from: at, before: at, after: at + 1 }[side] ?? page.last_seq + 1;
+  return { first, last: first - 1 };
+}
+
+function pageButtons(channel, page, { first, last }) {
+  const go = (where) => {
+    if (location.hash === hashOf(channel) + where) refresh();
+    else location.hash = hashOf(channel) + where;
+  };
+  // `where` is an attribute, so that fill replaces a button that leads elsewhere.
+  const button = (name, where, usable) => el("button",
+    { type: "button", "data-key": "go-" + name, "data-to": where, disabled: !usable, on: { click: () => go(where) } },
+    name);
+  const seq = el("input",
+    { inputmode: "numeric", size: 9, "aria-label": "Go to seq", placeholder: "seq", "data-key": "seq" });
   const jump = (event) => {
     event.preventDefault();
     if (/^[1-9][0-9]*$/.test(seq.value)) go("/from/" + seq.value);
   };
+
+  const hasOlder = page.first_seq > 0 && first > page.first_seq;
   return el("form", { class: "row", on: { submit: jump } },
-    button("Oldest", "/from/1", first > info.first_seq),
-    button("Older", "/before/" + first, first > info.first_seq),
-    button("Newer", "/after/" + last, last > 0 && last < info.last_seq),
+    button("Oldest", "/from/1", hasOlder),
+    button("Older", "/before/" + first, hasOlder),
+    button("Newer", "/after/" + last, last < page.last_seq),
     button("Newest", "", true),
     seq,
     el("button", { type: "submit" }, "Go"));
@@ -980,34 +1041,45 @@ function pageButtons(channel, info, page) {
 
 const SEQ_PARAMETERS = new Map([["from", "start_seq"], ["before", "before_seq"], ["after", "after_seq"]]);
 
-// Draws the channel of the URL fragment: type/id, optionally followed by from, before or after, and a seq.
-async function drawChannel() {
+// The channel of the URL fragment: type/id, optionally followed by from, before or after, and a seq.
+async function channelPart() {
   const [type, id, side, at] = state.words;
-  if (id === undefined) {
-    fill("channel", $("channel-list").querySelector("a") ? empty("Select a channel.") : null);
-    return;
-  }
+  if (id === undefined) return empty("No channel is selected.");
   // The fragment can come from a foreign link. It must not choose another path, for which the page would send its
   // token. A browser resolves "." and ".." in a path, even if they are escaped.
-  if (!/^[0-9]{1,3}$/.test(type) || /^\.{0,2}$/.test(id)) {
-    fill("channel", empty(`This page cannot show ${type}/${id}.`));
-    return;
-  }
+  if (!/^[0-9]{1,3}$/.test(type) || /^\.{0,2}$/.test(id)) return empty(`This page cannot show ${type}/${id}.`);
+
   const channel = { channel_type: type, channel_id: id }, path = pathOf(channel);
   const isPlaced = SEQ_PARAMETERS.has(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
     ask(path),
     ask(path + "/messages?limit=20" + (isPlaced ? `&${SEQ_PARAMETERS.get(side)}=${at}` : "")),
-    ask(path + "/deletes?all=true&limit=1000"),
+    ask(path + "/deletes?all=true&limit=1000").catch(() => null),
   ]);
-  const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
+
+  // The name of a channel that was forgotten must also leave the address.
+  if (info.last_seq === 0 && state.knownChannel === path) {
+    state.knownChannel = null;
+    location.replace("#channels");
+    return null;
+  }
+  state.knownChannel = info.last_seq > 0 ? path : null;
+
+  const ranges = (deletes?.deletes ?? []).flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const isLast = !isPlaced || (side !== "before" && !page.more);
-  fill("channel",
+  const hasItems = page.messages.length + page.deleted.length + (page.damaged?.length ?? 0) > 0;
+  return [
     channelHeading(channel, info),
     strip(info, ranges, page),
     stripLegend(info, deletes),
-    pageButtons(channel, info, page),
-    page.messages.length + page.deleted.length ? pageItems(page, isLast) : empty("No messages here."));
+    pageButtons(channel, page, boundsOf(page, isPlaced && side, Number(at))),
+    hasItems ? pageItems(page, isLast) : empty("No messages here."),
+  ];
+}
+
+function drawChannels() {
+  const parts = { "channel-list": channelListPart, channel: channelPart, rules: rulesPart, holds: holdsPart };
+  return Promise.all(Object.entries(parts).map(([id, draw]) => drawPart(id, draw)));
 }
 
 // ---- audit, jobs ----------------------------------------------------------------------------------------------------
@@ -1025,19 +1097,18 @@ function rowsOf(deletes) {
 function channelsOf(row) {
   if (row.length === 1) return channelLink(row[0]);
   const count = new Set(row.map(hashOf)).size;
-  return el("details", {}, el("summary", {}, plural(count, "channel")),
+  return el("details", { "data-key": row[0].request_id }, el("summary", {}, plural(count, "channel")),
     row.map((record) => el("div", {}, channelLink(record), " " + rangesText(record))));
 }
 
-async function drawAudit() {
-  const query = new URLSearchParams({ limit: "500" });
-  for (const [name, id] of [["operator", "audit-operator"], ["reason", "audit-reason"], ["since", "audit-since"]])
-    if ($(id).value) query.set(name, $(id).value);
-  const found = $("audit-since").value ? await ask("/v1/deletes?" + query) : await newestDeletes(String(query));
+async function auditPart() {
+  const query = "limit=500" + state.auditQuery;
+  const hasPeriod = new URLSearchParams(query).has("since");
+  const found = hasPeriod ? await ask("/v1/deletes?" + query) : await newestDeletes(query);
   found.deletes.sort((a, b) => b.deleted_at - a.deleted_at);
   const scope = found.period ? " of the last " + found.period : "";
-  const note = found.more ? muted("p", `Only 500 deletes${scope} are shown. Narrow the filter.`) : null;
-  fill("audit", table([
+  const note = `Only ${found.more ? "500" : "the"} deletes${scope} are shown. Narrow the filter.`;
+  return [table([
     { name: "Time (UTC)", of: ([d]) => time(d.deleted_at) },
     { name: "Operator", of: ([d]) => d.operator || "–" },
     { name: "Reason", class: "wrap", of: ([d]) => d.reason || "–" },
@@ -1046,7 +1117,7 @@ async function drawAudit() {
     { name: "Messages", class: "num", of: messagesText },
     { name: "Delete", of: (row) => row.length === 1 ? row[0].delete_id : plural(row.length, "delete") },
     { name: "Request", of: ([d]) => d.request_id },
-  ], rowsOf(found.deletes), "No matching deletes."), note);
+  ], rowsOf(found.deletes), `No matching deletes${scope}.`), found.more || found.period ? muted("p", note) : null];
 }
 
 const hasSteps = (job) => job.kind === "delete_messages" && ["queued", "running", "done"].includes(job.state);
@@ -1065,49 +1136,45 @@ function jobDetail(job, progress) {
   return parts.join("; ");
 }
 
-async function drawJobs() {
-  try {
-    const { jobs, unreachable } = await ask("/v1/jobs");
-    const progressById = await progressOfAll(jobs.filter(hasSteps), (job) => job.id, progressOfJob);
-    fill("jobs", table([
+async function jobsPart() {
+  const { jobs, more, unknown, unreachable } = await ask("/v1/jobs");
+  const progressById = await progressOfAll(jobs.filter(hasSteps), (job) => job.id, progressOfJob);
+  return [
+    table([
       { name: "Job", of: (j) => twoLines(j.id, j.kind) },
       { name: "State", of: (j) => j.state + (j.eta_ms ? ", " + ago(j.eta_ms) + " left" : "") },
       { name: "Progress", of: (j) => jobProgress(j, progressById.get(j.id)) },
       { name: "Started (UTC)", of: (j) => j.started_at ? time(j.started_at) : "" },
       { name: "Detail", class: "wrap", of: (j) => jobDetail(j, progressById.get(j.id)) },
       { name: "Certificate", of: (j) => certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) },
-    ], jobs, "No jobs."), leftOut(unreachable));
-  } catch (problem) {
-    fill("jobs", empty(problem.code === "not_supported" ? "This version has no jobs." : problem.message));
-  }
+    ], jobs, unknown || unreachable.length ? "No jobs are known." : "No jobs."),
+    more ? muted("p", `Only ${plural(jobs.length, "job")} are shown.`) : null,
+    unknown ? empty(`Jobs of the cluster are missing or not up to date: ${unknown}.`) : null,
+    leftOut(unreachable),
+  ];
 }
 
 // ---- updates and navigation -----------------------------------------------------------------------------------------
 function updateOverview() {
   drawOverview();
   updateTotals();
-  return drawAlarms();
 }
 
-// live: it is drawn again at each update. open: runs before it is drawn. of: the view whose link is marked.
+// figures: draws the view from the state of the cluster. draw: draws it with requests of its own. parts: the elements
+// that can have messages or names. of: the view whose link is marked.
 const VIEWS = {
-  overview: { draw: updateOverview, live: true },
-  nodes: { draw: drawNode, live: true, of: "overview" },
-  slots: { draw: drawSlots, live: true },
-  deletes: { draw: drawDeletes, live: true },
-  channels: { draw: drawChannel, open: findChannels },
-  audit: { draw: drawAudit },
-  jobs: { draw: drawJobs, live: true },
+  overview: { figures: updateOverview, parts: ["alarms"] },
+  nodes: { figures: drawNode, parts: [], of: "overview" },
+  slots: { figures: drawSlots, parts: [] },
+  deletes: { draw: drawDeletes, parts: ["deletes", "deletes-note", "consumers"] },
+  channels: { draw: drawChannels, parts: ["channel-list", "channel", "rules", "holds"] },
+  audit: { draw: () => drawPart("audit", auditPart), parts: ["audit"] },
+  jobs: { draw: () => drawPart("jobs", jobsPart), parts: ["jobs"] },
 };
 
-const isDenied = (problem) => problem.status === 401 || problem.status === 403;
-
-// Shows an error in the banner. The rest of the page stays valid.
+// Shows an error in the banner, until the next update.
 function complain(problem) {
-  state.problem = problem;
-  $("banner").textContent = isDenied(problem)
-    ? `Access denied: ${problem.message}. Use the Token button to enter a token.`
-    : problem.message;
+  $("banner").textContent = explain(problem);
   $("banner").hidden = false;
 }
 
@@ -1122,55 +1189,68 @@ function loseContact(problem) {
   $("health").textContent = problem.status ? "refused" : "unreachable";
   $("health").className = "pill bad";
   document.body.classList.add("old");
+
+  fill("alarms", empty("The alarms are unknown."));
 }
 
-// Not every token may read the metrics. The page then works without them.
-async function askMetrics() {
-  try {
-    return await ask("/metrics", { accept: "text/plain", withNode: true });
-  } catch (problem) {
-    if (!isDenied(problem)) throw problem;
-    return { body: "", node: null };
-  }
-}
-
+// Only the first request must succeed. Not every token may read the alarms and the metrics.
 async function getState() {
-  const replies = [ask("/v1/cluster"), ask("/v1/slots"), askMetrics(), ask("/v1/alarms")];
-  const [cluster, slots, metrics, alarms] = await Promise.all(replies);
-  state.cluster = cluster;
-  state.slots = slots.slots;
-  state.alarms = alarms.alarms.filter((alarm) => alarm.active);
-  state.unreachable = alarms.unreachable;
-  state.updated = Date.now();
+  const [cluster, slots, alarms, metrics] = await Promise.all([
+    ask("/v1/cluster"),
+    ask("/v1/slots").then((reply) => reply.slots, () => null),
+    ask("/v1/alarms").catch((problem) => problem),
+    ask("/metrics", { accept: "text/plain", withNode: true }).catch(() => ({ body: "", node: null })),
+  ]);
+  Object.assign(state, { cluster, slots, alarms, updated: Date.now() });
   remember(parseMetrics(metrics.body), metrics.node);
 }
 
-async function drawView() {
-  try {
-    await VIEWS[state.view].draw();
-    state.problem = null;
-    $("banner").hidden = true;
-  } catch (problem) {
-    complain(problem);
-  }
-}
-
-async function refresh() {
-  clearTimeout(state.timer);
-  const isFirst = state.cluster === null; // nothing was drawn yet
+async function updateFigures() {
   try {
     await getState();
     document.body.classList.remove("old");
+    $("banner").hidden = true;
     drawHealth();
     $("updated").textContent = "Updated " + time(state.updated) + " UTC.";
-    if (isFirst || state.problem || VIEWS[state.view].live) {
-      if (VIEWS[state.view].open && state.problem) await VIEWS[state.view].open();
-      await drawView();
-    }
+    VIEWS[state.view].figures?.();
+    if (state.view === "overview") drawPart("alarms", alarmsPart);
   } catch (problem) {
     loseContact(problem);
   }
-  if (!state.paused && !document.hidden) state.timer = setTimeout(refresh, POLL_MS);
+}
+
+// Messages must leave the page when they are deleted, so their view cannot be paused.
+const mayPause = () => state.view !== "channels";
+
+async function update() {
+  await Promise.all([updateFigures(), VIEWS[state.view].draw?.()]);
+  if (!state.paused || !mayPause()) state.timer = setTimeout(update, POLL_MS);
+}
+
+// Returns the fields of a form that are not empty, as the end of a query. ids: the id of each field, by its parameter.
+function queryOf(ids) {
+  const given = Object.entries(ids).filter(([, id]) => $(id).value);
+  return given.map(([name, id]) => "&" + new URLSearchParams({ [name]: $(id).value })).join("");
+}
+
+// Begins a new visit: a series of updates with one address, token and filter. The replies to the last one are dropped.
+function refresh() {
+  state.visit++;
+  clearTimeout(state.timer);
+  state.asksConsumers = false;
+  if (state.totalsDue === Infinity) state.totalsDue = 0;
+  state.channelQuery = queryOf({ channel_prefix: "prefix", channel_type: "type" });
+  state.auditQuery = queryOf({ operator: "audit-operator", reason: "audit-reason", since: "audit-since" });
+
+  // A browser slows down or stops the timers of a hidden tab, so that cannot be kept up to date.
+  for (const [name, view] of Object.entries(VIEWS)) {
+    if (name === state.view && !document.hidden) continue;
+    for (const id of view.parts) {
+      clearTimeout(postponedFills.get(id));
+      $(id).replaceChildren();
+    }
+  }
+  if (!document.hidden) update();
 }
 
 // Parses the URL fragment into state.view and state.words.
@@ -1185,16 +1265,19 @@ function readAddress() {
   state.words = words.slice(1);
 }
 
-async function show() {
+function show() {
   readAddress();
   for (const name of Object.keys(VIEWS)) $("view-" + name).hidden = name !== state.view;
   for (const link of document.querySelector("nav").querySelectorAll("a")) {
     if (link.hash === "#" + (VIEWS[state.view].of || state.view)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  document.title = "Lethe: " + [state.view, ...state.words].join(" ");
-  if (VIEWS[state.view].open) await VIEWS[state.view].open();
-  if (state.cluster) await drawView();
+  $("pause").hidden = !mayPause();
+  // A browser keeps titles in its history, so this one names no channel.
+  document.title = "Lethe: " + [state.view, ...(state.view === "channels" ? [] : state.words)].join(" ");
+
+  refresh();
+  if (state.cluster) VIEWS[state.view].figures?.(); // at once, before the update has its replies
 }
 
 function chooseTheme(theme) {
@@ -1229,11 +1312,11 @@ function start() {
     refresh();
   });
   $("slot-grid").addEventListener("keydown", moveInGrid);
-  $("channel-find").addEventListener("submit", (event) => { event.preventDefault(); findChannels(); });
-  $("audit-find").addEventListener("submit", (event) => { event.preventDefault(); drawAudit().catch(complain); });
+  for (const id of ["channel-find", "audit-find"])
+    $(id).addEventListener("submit", (event) => { event.preventDefault(); refresh(); });
   window.addEventListener("hashchange", show);
-  document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
-  show().then(refresh);
+  document.addEventListener("visibilitychange", refresh);
+  show();
 }
 
 start();

@@ -476,6 +476,147 @@ def test_edit(nodes, browser):
     )
 
 
+def open_fast(nodes, browser, address):
+    """Opens the page anew, with updates in quick succession. Requests whose path matches `failing` fail, those that
+    match `delayed` get their reply when `release` is called, and `change` may alter a reply."""
+    browser.call("POST", "/url", {"url": "about:blank"})
+    browser.go(nodes.node(1), "/#" + address)
+    browser.run(
+        """
+        const [wait, send] = [setTimeout, fetch];
+        window.setTimeout = (f, ms, ...more) => wait(f, ms === POLL_MS ? 50 : ms, ...more);
+        Object.assign(window, { failing: /^$/, delayed: /^$/, change: null, updates: 0 });
+        window.fetch = async (path, options) => {
+          updates += path === "/v1/cluster";
+          if (failing.test(path)) return Response.json({ detail: "not for you" }, { status: 401 });
+          const reply = await send(path, options);
+          if (delayed.test(path)) await new Promise((done) => { window.release = done; });
+          if (!change || path === "/metrics") return reply;
+          const body = await reply.json();
+          change(path, body);
+          return Response.json(body, { status: reply.status });
+        };
+        refresh();"""
+    )
+
+
+def after_updates(browser):
+    """Waits until an update has begun and ended."""
+    soon(browser, "updates", "return updates >= arguments[0]", browser.run("return updates") + 2)
+
+
+def lacks(browser, *texts):
+    """Waits until no part of the page has these texts, whether it is visible or not."""
+    script = """const all = document.documentElement.outerHTML + location.href;
+                return arguments[0].every((text) => !all.includes(text))"""
+    soon(browser, f"the page lacks {texts}", script, texts)
+
+
+def fill_channel(nodes, name, number):
+    messages = [{"payload": f"text-{seq}.", "from_uid": f"user-{seq}."} for seq in range(1, number + 1)]
+    call(nodes, "POST", f"/v1/channels/2/{name}/messages:batch", {"messages": messages})
+    return f"/v1/channels/2/{name}"
+
+
+def test_deleted_texts_leave(nodes, browser):
+    """A delete, an edit and a forgotten name reach an older page, also after Pause. What the reader has typed stays."""
+    path = fill_channel(nodes, "tulip", 30)
+    open_fast(nodes, browser, "overview")
+    browser.click("#pause")
+    browser.run("location.hash = '#channels/2/tulip/from/1'")
+    shows(browser, "#channel", "text-2.", "text-3.")
+    browser.type("#channel input", "1")
+
+    call(nodes, "DELETE", f"{path}/messages/2")
+    call(nodes, "PUT", f"{path}/messages/3", {"payload": "corrected", "expected_version": 1})
+    lacks(browser, "text-2.", "user-2.", "text-3.")
+    browser.keys("7")
+    check(browser.run("return document.querySelector('#channel input').value") == "17", "typed keys are lost")
+    check("tulip" not in browser.run("return document.title"), "the title names the channel")
+
+    call(nodes, "POST", "/v1/messages:delete", {"channel_id": "tulip", "forget_channels": True})
+    lacks(browser, "tulip", "text-")
+
+
+def test_forgotten_name_leaves_the_audit(nodes, browser):
+    call(nodes, "DELETE", fill_channel(nodes, "orchid", 2) + "/messages/1")
+    open_fast(nodes, browser, "audit")
+    shows(browser, "#audit", "orchid")
+    call(nodes, "POST", "/v1/messages:delete", {"channel_id": "orchid", "forget_channels": True})
+    lacks(browser, "orchid")
+
+
+def test_no_texts_without_updates(nodes, browser):
+    """What the page cannot keep up to date leaves it: in another view, in a hidden tab, and when requests fail."""
+    fill_channel(nodes, "lily", 1)
+    open_fast(nodes, browser, "channels/2/lily")
+    set_hidden = """Object.defineProperty(document, "hidden", { value: %s, configurable: true });
+                    document.dispatchEvent(new Event("visibilitychange"))"""
+    for away, back in (
+        ("location.hash = '#slots'", "history.back()"),
+        (set_hidden % "true", set_hidden % "false"),
+        ("failing = /./", "failing = /^$/"),
+    ):
+        shows(browser, "#channel", "text-1.")
+        browser.run(away)
+        lacks(browser, "text-1.", "user-1.", ">2/lily")
+        browser.run(back)
+
+    browser.run("delayed = /messages/")
+    soon(browser, "a reply is on its way", "return !!window.release")
+    browser.run("location.hash = '#slots'")
+    shows(browser, "#slot-grid", "node")
+    browser.run("release()")
+    after_updates(browser)
+    lacks(browser, "text-1.")
+
+
+def test_paging_after_deletes(nodes, browser):
+    """The buttons lead on from a page whose messages are gone."""
+    path = fill_channel(nodes, "daisy", 45)
+    open_fast(nodes, browser, "channels")
+    for address, gone, hole, button, found in (
+        ("before/6", (1, 6), "#1 to #", "Newer", "text-7."),
+        ("after/40", (40, 45), "to #45 are deleted", "Older", "text-39."),
+    ):
+        call(nodes, "DELETE", f"{path}/messages?start_seq={gone[0]}&end_seq={gone[1]}")
+        browser.run("location.hash = arguments[0]", "#channels/2/daisy/" + address)
+        shows(browser, "#channel", hole)
+        browser.click(f"[data-key='go-{button}']")
+        shows(browser, "#channel", found)
+
+
+def test_one_request_fails(nodes, browser):
+    """The other parts are still drawn, and what is missing is called unknown."""
+    open_fast(nodes, browser, "channels/2/room-1")
+    browser.run("failing = /alarms|metrics|deletes/")
+    shows(browser, "#health", "alarms unknown")
+    shows(browser, "#channel", "hello 300", "the deletes could not be read")
+
+    browser.run("failing = /slots/; location.hash = '#overview'")
+    shows(browser, "#health", "slots unknown")
+    shows(browser, "#totals", "unknown\nchannels")
+    shows(browser, "#replicas", "The replicas are unknown")
+    shows(browser, "#facts", "3 of 3")
+
+
+def test_missing_figures(nodes, browser):
+    """What a reply lacks is not shown as zero, as nothing, or as healthy."""
+    open_fast(nodes, browser, "overview")
+    browser.run(
+        """window.change = (path, body) => {
+          if (path === "/v1/slots") Object.assign(body.slots[0], { view: "local", channels: null });
+          if (path === "/v1/jobs") Object.assign(body, { jobs: [], unknown: "slot 0 has no leader" });
+        }"""
+    )
+    shows(browser, "#totals", "unknown\nchannels")
+    shows(browser, "#health", "1 slot unknown")
+    browser.run("location.hash = '#jobs'")
+    shows(browser, "#jobs", "slot 0 has no leader")
+    line = browser.run("return spark([1, 1, null, 1, 1], '').lastChild.getAttribute('d')")
+    check(line.count("M") == 2, "an unknown value is not a gap:", line)
+
+
 def test_theme_and_jobs(nodes, browser):
     """Both themes, using only the keyboard. Every view opens."""
     browser.go(nodes.node(1), "/ui/")
@@ -582,7 +723,7 @@ def test_no_leader(nodes, browser):
     shows(browser, "#facts", "0 of 192")
     browser.shot("no-leader")
     browser.run("location.hash = '#channels/2/room-1'")
-    soon(browser, "the reason why no messages are shown", HAS, "#banner", "leader")
+    soon(browser, "the reason why no messages are shown", HAS, "#channel", "leader")
 
 
 TESTS = (
@@ -601,6 +742,12 @@ TESTS = (
     test_holds,
     test_user_job,
     test_edit,
+    test_deleted_texts_leave,
+    test_forgotten_name_leaves_the_audit,
+    test_no_texts_without_updates,
+    test_paging_after_deletes,
+    test_one_request_fails,
+    test_missing_figures,
     test_theme_and_jobs,
     test_silence,
     test_phone,
