@@ -189,11 +189,13 @@ static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     bool is_whole = flags->channel_prefix == NULL && !flags->has_channel_type;
-    bool has_holds = is_whole && ctl_export_holds(export->ctl, &export->line);
-    int code = write_text(export);
+    bool lacks_holds = true;
+    int code = is_whole ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
+    if (code == CTL_OK)
+        code = write_text(export);
     if (code == CTL_OK)
         code = export_listed(export);
-    if (code == CTL_OK && !has_holds && export->held_channels > 0)
+    if (code == CTL_OK && lacks_holds && export->held_channels > 0)
         ctl_fail(CTL_OK, "the export lacks the legal holds of %s (%s): set them before you import it",
                  client_plural(export->held_channels, "channel").text,
                  is_whole ? "reading them needs the role admin" : "only an export of all channels has them");

@@ -88,14 +88,17 @@ static bool next_blocks_page(json_t **page, struct buf *path)
     return has_next;
 }
 
-bool ctl_export_holds(struct ctl *ctl, struct buf *out)
+int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
 {
     json_t *reply = NULL;
     int status = ctl_ask(ctl, holds_path, &reply);
+    *ret_is_denied = status == 403;
+    int code = status == 200 || *ret_is_denied ? CTL_OK : ctl_get(ctl, holds_path, &reply);
+
     JTREE_EACH (item, json_object_get(reply, "holds"))
         add_line(out, JTREE_OBJECT({"hold", hold_of(item)}));
     json_decref(reply);
-    return status == 200;
+    return code;
 }
 
 int ctl_export_settings(struct ctl *ctl, struct buf *out)

@@ -12,8 +12,8 @@
  * item from /v1/channels; if it is NULL, the limits are fetched. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 int ctl_export_settings(struct ctl *ctl, struct buf *out); /* the blocked users and the retention rules */
-/* Appends the legal holds. Returns false, and prints nothing, if they cannot be read; that needs the role admin. */
-bool ctl_export_holds(struct ctl *ctl, struct buf *out);
+/* Appends the legal holds, and prints errors. That needs the role admin. Without it, sets *ret_is_denied and succeeds. */
+int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
  * returns NULL. Thread: main. */
