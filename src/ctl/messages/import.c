@@ -10,9 +10,11 @@
  * channel, and stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can
  * the whole import.
  *
- * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
- * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, no
- * more lines without a seq are sent for any channel.
+ * A line that fails is reported, and the import goes on. The line keeps its import position, so the lines after it have
+ * the same positions once it is corrected, and are not stored again. There are three exceptions:
+ * - A line with a seq stops its channel, because a seq must be the next one.
+ * - A line stops its channel if it can succeed later without a change, for example with another token.
+ * - A line whose channel is unknown has no import position. Later lines wait while their own depends on it.
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *

@@ -16,7 +16,7 @@ enum {
     BATCH_MAX_BYTES = 4 * 1024 * 1024,
     BATCH_MAX_MESSAGES = 1024,
     LINE_MAX_BYTES = 8 * 1024 * 1024,
-    UNTIMED_MAX_BYTES = 64 * 1024 * 1024,
+    WAITING_MAX_BYTES = 64 * 1024 * 1024,
     PAGE_MESSAGES = 1000,
     WORKERS_MAX = 64,
     RETRIES_MAX = 60,
@@ -44,10 +44,9 @@ struct import_item {
     bool is_settled; /* the line's outcome has been counted */
 };
 
-/* A line without a timestamp that comes before the first line of its channel that has one. It is kept back until
- * that line is read, and then gets the same timestamp. */
-struct untimed_line {
-    struct untimed_line *next;
+/* A line that is kept back until a line of its channel has a later timestamp: see must_wait in import_input.c. */
+struct waiting_line {
+    struct waiting_line *next;
     struct import_item item;
     size_t len;
     char text[]; /* the JSON object, without its closing brace */
@@ -61,13 +60,14 @@ struct import_target {
     struct import_target *next;
     uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
     struct import_position import_position;
-    struct untimed_line *untimed, *last_untimed; /* owned */
-    bool has_begun;                              /* `untimed` has been flushed; later lines go straight to the batch */
-    /* The number of a failed line whose channel is unknown, and so may be this one. No further lines of this channel
-     * are sent. 0: none. */
-    uint64_t stopped_by;
+    uint64_t last_line;                          /* the number of its last line with a message or a hole */
+    struct waiting_line *waiting, *last_waiting; /* owned */
+    bool has_begun;                              /* `waiting` has been flushed once */
+    /* The number of a failed line whose channel is unknown, and on which import_position depends. 0: none. */
+    uint64_t stray_line;
+    bool is_stopped; /* the lines after stray_line could not wait any longer, so no further lines are sent */
     /* Used only by the worker's thread: */
-    uint64_t failed_line; /* the channel's first line that failed; 0: none */
+    uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
     struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
     /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
      * `stored`, so that `stored` has all messages up to this end. A dry run advances last_seq as if it had stored
@@ -133,10 +133,10 @@ struct import {
     struct import_target *last_target; /* head of the list of all targets */
     const struct ctl_channel *fixed;   /* the channel given by --channel, or NULL */
     struct map *blocks;                /* owned; in a dry run, the blocked users */
-    size_t untimed_bytes;
+    size_t waiting_bytes;
     struct deferred_settings settings;
     uint64_t stray_line; /* the last failed line whose channel is unknown; 0: none */
-    /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stopped_by), and that are
+    /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stray_line), and that are
      * not reported yet. start 0: none. */
     struct range unsent;
     uint64_t stopped_by;
@@ -185,8 +185,8 @@ int import_report(struct import *import, uint64_t started_ms);
 /* Computes the fingerprint of an input line, or of a message fetched from the server. */
 struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena);
 void import_drop_stored(struct import_target *target);
-/* Reads target->end from the server. Returns false if the import has stopped. */
-bool import_read_end(struct import_worker *worker, const struct import_item *item);
+/* Reads target->end from the server. Returns false if the import has stopped, or the line has failed. */
+bool import_read_end(struct import_worker *worker, struct import_item *item);
 /* Counts the outcome of a line, which is then not sent again. */
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
 /* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or

@@ -31,9 +31,18 @@ struct fingerprint import_fingerprint(const struct jvalue *message, struct arena
     return ret;
 }
 
+/* Fails a line whose channel cannot be read, unless it has failed already. worker->problem has the reason. */
+static void fail_unread(struct import_worker *worker, struct import_item *item)
+{
+    if (!item->is_settled)
+        import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
+    item->is_settled = true;
+    item->target->failed_line = item->line;
+}
+
 /* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
- * item supplies the line number for errors. */
-static struct jvalue *get(struct import_worker *worker, const struct import_item *item, struct buf *path)
+ * If the server refuses the request, item fails and stops its channel, and the result is NULL too. */
+static struct jvalue *get(struct import_worker *worker, struct import_item *item, struct buf *path)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
     struct jvalue *ret = NULL;
@@ -49,10 +58,11 @@ static struct jvalue *get(struct import_worker *worker, const struct import_item
             buf_append_string(&worker->problem, why.text);
         else
             client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
-        if (import_is_transient(status))
-            import_pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
-        else
-            import_stop(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
+        if (!import_is_transient(status)) {
+            fail_unread(worker, item);
+            break;
+        }
+        import_pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
     }
     client_reply_done(&reply);
     buf_done(path);
@@ -82,8 +92,8 @@ void import_drop_stored(struct import_target *target)
 
 /* Fetches into target->stored the messages that this or a later line could duplicate: those since
  * item->import_position.time_ms, because no such line can have been stored with an earlier time. Returns false if the
- * import has stopped. */
-static bool read_stored(struct import_worker *worker, const struct import_item *item)
+ * import has stopped, or the line has failed. */
+static bool read_stored(struct import_worker *worker, struct import_item *item)
 {
     item->target->stored = map_new();
     uint64_t from_seq = 1;
@@ -106,7 +116,7 @@ static bool read_stored(struct import_worker *worker, const struct import_item *
     return true;
 }
 
-bool import_read_end(struct import_worker *worker, const struct import_item *item)
+bool import_read_end(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
     struct buf path = BUF_INIT;

@@ -16,6 +16,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* A time that is this far ahead is a mistake that no repetition of the import will outlive. */
+static const uint64_t FAR_FUTURE_MS = UINT64_C(10) * 365 * 24 * 3600 * 1000;
+
 /* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
  * batch. Returns false if the import has stopped. */
 static bool hand_over(struct import *import, struct import_worker *worker)
@@ -125,16 +128,17 @@ static void report_unsent(struct import *import)
     import->unsent.start = 0;
 }
 
-/* Adds the current line to those that report_unsent will report. */
-static void leave_unsent(struct import *import, const struct import_target *target)
+/* Adds a line to those that report_unsent will report. */
+static void leave_unsent(struct import *import, const struct import_item *item)
 {
-    bool extends_range = import->unsent.end + 1 == import->line && import->stopped_by == target->stopped_by;
+    uint64_t stray_line = item->target->stray_line;
+    bool extends_range = import->unsent.end + 1 == item->line && import->stopped_by == stray_line;
     if (!extends_range)
         report_unsent(import);
     if (import->unsent.start == 0)
-        import->unsent.start = import->line;
-    import->unsent.end = import->line;
-    import->stopped_by = target->stopped_by;
+        import->unsent.start = item->line;
+    import->unsent.end = item->line;
+    import->stopped_by = stray_line;
 }
 
 /* Adds a line to its worker's batch. text is the JSON object without its closing brace. Returns false if the import
@@ -157,36 +161,42 @@ static bool add_item(struct import *import, struct import_item item, struct byte
     return true;
 }
 
-/* Adds the lines that wait in target->untimed to the batch. They get the channel's first timestamp, if it has one.
- * Returns false if the import has stopped. */
-static bool add_untimed(struct import *import, struct import_target *target)
+/* Adds the lines that wait in target->waiting to the batch. Those before the channel's first timestamp get that one.
+ * If lines still depend on a stray line, they fail, and the channel stops. Returns false if the import has stopped. */
+static bool add_waiting(struct import *import, struct import_target *target)
 {
     bool ret = true;
     target->has_begun = true;
-    while (target->untimed != NULL) {
-        struct untimed_line *one = target->untimed;
-        one->item.time_ms = one->item.is_retimed ? target->import_position.time_ms : 0;
-        ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
-        import->untimed_bytes -= sizeof(*one) + one->len;
-        target->untimed = one->next;
+    target->is_stopped = target->stray_line != 0;
+
+    while (target->waiting != NULL) {
+        struct waiting_line *one = target->waiting;
+        if (one->item.is_retimed && one->item.time_ms == 0)
+            one->item.time_ms = target->import_position.time_ms;
+        if (target->is_stopped && one->item.line > target->stray_line)
+            leave_unsent(import, &one->item);
+        else
+            ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
+        import->waiting_bytes -= sizeof(*one) + one->len;
+        target->waiting = one->next;
         free(one);
     }
     return ret;
 }
 
-static void keep_untimed(struct import *import, const struct import_item *item, struct bytes text)
+static void keep_waiting(struct import *import, const struct import_item *item, struct bytes text)
 {
     struct import_target *target = item->target;
-    struct untimed_line *one = alloc_zero(sizeof(*one) + text.len);
+    struct waiting_line *one = alloc_zero(sizeof(*one) + text.len);
     one->item = *item;
     one->len = text.len;
     memcpy(one->text, text.data, text.len);
-    if (target->untimed == NULL)
-        target->untimed = one;
+    if (target->waiting == NULL)
+        target->waiting = one;
     else
-        target->last_untimed->next = one;
-    target->last_untimed = one;
-    import->untimed_bytes += sizeof(*one) + text.len;
+        target->last_waiting->next = one;
+    target->last_waiting = one;
+    import->waiting_bytes += sizeof(*one) + text.len;
 }
 
 /* Returns the time of a line's member `timestamp`, or 0 if it is not valid. */
@@ -206,8 +216,10 @@ static void set_import_position(const struct import *import, const struct jvalue
     bool has_time = time != NULL && time->kind != JVALUE_NULL;
     if (has_time)
         item->time_ms = read_time(time);
-    /* A dry run reports a time in the future, and judges the later lines as if it had been corrected. */
-    bool is_ignored = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
+
+    /* A time in the future fails. One in the near future still counts: otherwise the later lines would be stored now,
+     * and again with other positions when that time has come. A dry run judges them as if it had been corrected. */
+    bool is_ignored = item->time_ms > clock_wall_ms() + (import_is_dry_run(import) ? 0 : FAR_FUTURE_MS);
     if (item->time_ms > reached->time_ms && !is_ignored)
         *reached = (struct import_position){item->time_ms, 0};
     if (!item->is_hole)
@@ -241,12 +253,23 @@ static bool is_sender_blocked(const struct import *import, const struct jvalue *
     return map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
 }
 
-/* Whether a line of this channel is kept back until the channel's first timestamp is read (struct untimed_line). */
-static bool waits_for_time(const struct import *import, const struct import_target *target)
+/* A stray line is a failed line whose channel is unknown. If it is of this channel and is corrected, the lines after it
+ * count one more until the time advances, and the last of them would be stored again. Notes whether the current line
+ * is such a one. before_ms: the time of the channel's import position before this line. */
+static void track_stray_line(const struct import *import, struct import_target *target, uint64_t before_ms)
 {
-    if (target->import_position.time_ms != 0 || target->has_begun)
-        return false;
-    return import->untimed_bytes <= UNTIMED_MAX_BYTES;
+    if (target->import_position.time_ms > before_ms)
+        target->stray_line = 0;
+    else if (target->stray_line == 0 && import->stray_line > target->last_line)
+        target->stray_line = import->stray_line;
+}
+
+/* Whether the lines of this channel are kept back until one has a later timestamp: because they need that timestamp,
+ * or because their import positions depend on a stray line. */
+static bool must_wait(const struct import *import, const struct import_target *target)
+{
+    bool needs_time = target->import_position.time_ms == 0 && !target->has_begun;
+    return (needs_time || target->stray_line != 0) && import->waiting_bytes <= WAITING_MAX_BYTES;
 }
 
 /* Queues a line with a message or a hole. Returns false if the import has stopped. */
@@ -254,24 +277,33 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
 {
     struct import_item item = begin_item(import, line, target);
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
-    /* Storing this line would move the import position past a failed line that may be of this channel. */
-    bool could_pass_stray_line = !import_has_seq(&item) && !import_is_dry_run(import);
-    if (could_pass_stray_line && target->stopped_by == 0)
-        target->stopped_by = import->stray_line;
-    if (target->stopped_by != 0) {
-        leave_unsent(import, target);
+    if (target->is_stopped) {
+        leave_unsent(import, &item);
         return true;
     }
+
+    uint64_t before_ms = target->import_position.time_ms;
     set_import_position(import, line, &item);
+    if (!import_has_seq(&item) && !import_is_dry_run(import))
+        track_stray_line(import, target, before_ms);
+    target->last_line = item.line;
+
     item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
     write_members(import, line, &item, &import->text);
-    if (waits_for_time(import, target)) {
-        keep_untimed(import, &item, buf_bytes(&import->text));
+
+    if (must_wait(import, target)) {
+        keep_waiting(import, &item, buf_bytes(&import->text));
         return true;
     }
-    return add_untimed(import, target) && add_item(import, item, buf_bytes(&import->text));
+    if (!add_waiting(import, target))
+        return false;
+    if (target->is_stopped) {
+        leave_unsent(import, &item);
+        return true;
+    }
+    return add_item(import, item, buf_bytes(&import->text));
 }
 
 /* Reports that the current line is invalid. target: its channel, or NULL if that is unknown. */
@@ -409,9 +441,9 @@ void import_read_all(struct import *import)
     }
     if (len < 0 && !feof(import->in))
         import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
-    report_unsent(import);
     for (struct import_target *target = import->last_target; target != NULL; target = target->next)
-        add_untimed(import, target);
+        add_waiting(import, target);
+    report_unsent(import);
     hand_over_all(import);
     free(raw);
 }

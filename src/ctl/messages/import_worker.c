@@ -4,12 +4,19 @@
 
 #include "client/json.h"
 #include "ctl/messages/settings.h"
+#include "sys/clock.h"
 #include "text/words.h"
 
 #include <string.h>
 
-/* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
- * been corrected. */
+/* Whether the later lines of a channel must wait for this one, which the server has refused (see import.c). */
+static bool stops_channel(const struct import_item *item, int status)
+{
+    bool is_invalid = status == 400 || status == 413 || status == 422;
+    return import_has_seq(item) || !is_invalid || item->import_position.time_ms > clock_wall_ms();
+}
+
+/* Reports a line that the server has refused. A dry run continues as if the line had been corrected. */
 static void fail_item(struct import_worker *worker, struct import_item *item, int status, struct bytes problem)
 {
     struct import_target *target = item->target;
@@ -18,7 +25,8 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
     if (!import_is_dry_run(worker->import)) {
-        target->failed_line = item->line;
+        if (stops_channel(item, status))
+            target->failed_line = item->line;
         return;
     }
     if (!import_has_seq(item))
@@ -39,7 +47,7 @@ static bool is_next_line(const struct import_item *item, const struct import_ite
     return next->target == item->target && next->line == item->line + 1;
 }
 
-/* Fails the remaining lines of each channel in which a line has failed. */
+/* Fails the remaining lines of each channel that a failed line has stopped. */
 static void fail_stopped(struct import_worker *worker, struct import_batch *batch)
 {
     uint64_t first = 0; /* the first of the consecutive lines that get one report; 0: none */
@@ -92,6 +100,9 @@ static void take_result_line(struct import_worker *worker, struct import_item *i
     arena_clear(&worker->arena);
     if (jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
+    /* fail_stopped reports it. A line that this request has stored is still counted. */
+    if (is_stopped(item) && status != 201)
+        return;
     if (status == 200 || status == 201) {
         take_result(worker, item, result);
         return;
@@ -101,8 +112,6 @@ static void take_result_line(struct import_worker *worker, struct import_item *i
         client_print_problem(status, line, &worker->problem);
         return;
     }
-    if (is_stopped(item)) /* fail_stopped reports it */
-        return;
     if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) /* another line is at fault */
         return;
     fail_item(worker, item, status, line);
@@ -191,7 +200,7 @@ static bool has_failed_lines(const struct import_target *target)
 {
     if (target == NULL)
         return false;
-    return target->failed_line != 0 || target->stopped_by != 0;
+    return target->failed_line != 0 || target->is_stopped;
 }
 
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
