@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Original times and seqs, lethectl export and import, and scripts/convert-export."""
 import http.server
+import io
 import json
 import os
 import re
@@ -126,7 +127,6 @@ def test_seqs_need_roles(_daemon):
 
 
 def test_failed_lines_are_named(daemon):
-    """A failed line stops its channel and nothing else, so the corrected file can be imported."""
     lines = [line_of(f"named-{n % 2}", str(n), timestamp=OLD + n) for n in range(12)]
     broken = [
         "\ufeff" + json.dumps(lines[0]),
@@ -142,20 +142,79 @@ def test_failed_lines_are_named(daemon):
         {"block": {"from_uid": "named"}},
     ]
     counts, failed, _ = load(daemon, text_of(broken), "--batch", "4", "-c", "1", expect=5)
-    equal((counts["stored"], failed), (8, [7, 9, 11, 13, 14, 15, 16, 17, 18, 19]))
-    equal(load(daemon, text_of(lines))[0], {"stored": 4, "duplicates": 8})
-    equal([one["payload"] for one in Client(daemon).page((2, "named-1"))["messages"]], ["1", "3", "5", "7", "9", "11"])
+    equal((counts["stored"], failed), (11, [7, 14, 15, 16, 17, 19]))
 
 
-def test_the_import_position_passes_no_bad_line(daemon):
-    """Otherwise the corrected line could not be stored."""
-    for name, bad in {"cut": {"payload": "cut \ud83d"}, "type": {"channel_type": "2"}, "member": {"rule": 1}}.items():
-        lines = [line_of(name, text, timestamp=OLD + at) for at, text in enumerate("abcd")]
-        lines.append(line_of(f"{name}-seqs", "a", message_seq=1, timestamp=OLD))
-        broken = [lines[0], lines[1] | bad, *lines[2:]]
-        code = 1 if name == "member" else 5
-        equal(load(daemon, text_of(broken), "-c", "1", expect=code)[:2], ({"stored": 2, "failed": 3}, [2, 3, 4]))
-        equal(load(daemon, text_of(lines))[0], {"stored": 3, "duplicates": 2})
+def payloads_in(daemon, name):
+    return [one["payload"] for one in Client(daemon).page((2, name))["messages"]]
+
+
+def test_an_odd_line_stops_no_other(daemon):
+    """Whether it is then kept, corrected or removed, no message is stored twice, and none that was deleted."""
+    odd = [{"timestamp": time} for time in (0, 1000, -5, str(OLD), OLD * 9)]
+    odd += [{"payload": "x" * 1100000}, {"payload": None}, {"from_uid": None}, {"from_uid": "x" * 256}, {"rule": 1}]
+    odd += [{"payload": "cut \ud83d"}, {"channel_type": "2"}, {"channel_id": "a\0"}]
+    good = [[line_of(f"odd-{n}", text, timestamp=OLD + at) for at, text in enumerate("abcd")] for n in range(len(odd))]
+
+    def text_with(second):
+        return text_of(line for (a, b, *rest), change in zip(good, odd) for line in (a, *second(b, change), *rest))
+
+    broken = text_with(lambda line, change: [line | change])
+    done = load(daemon, broken, "-c", "1", "--batch", "1", expect=1)
+    equal(done[:2], ({"stored": 3 * len(odd), "failed": len(odd)}, list(range(2, 4 * len(odd), 4))))
+
+    for n in range(len(odd)):
+        Client(daemon).delete(f"{path_of((2, f'odd-{n}'))}/messages/3", expect=200)
+    load(daemon, broken, "-c", "1", "--batch", "1", expect=1)
+    load(daemon, text_with(lambda line, _: [line]), expect=1)
+    load(daemon, text_with(lambda *_: []), expect=1)
+    equal([payloads_in(daemon, f"odd-{n}") for n in range(len(odd))], [["a", "c"]] * len(odd))
+
+
+def test_lines_wait_if_their_positions_could_change(daemon):
+    """Otherwise the last of them would be stored again, after a correction or when the future has come."""
+    equal_times = [line_of("equal", text, timestamp=OLD) for text in "abc"]
+    passed = [line_of("passed", text, timestamp=OLD + at // 2) for at, text in enumerate("abc")]
+    broken = [equal_times[0], passed[0], "{", equal_times[2], *passed[1:]]
+    equal(load(daemon, text_of(broken), expect=5)[:2], ({"stored": 4, "failed": 2}, [3, 4]))
+    equal(load(daemon, text_of(equal_times + passed))[0], {"stored": 2, "duplicates": 4})
+
+    tomorrow = int(time.time() + 86400) * 1000
+    lines = [line_of("soon", "x", timestamp=one) for one in (OLD, tomorrow, OLD + 1)]
+    equal(load(daemon, text_of(lines), expect=1)[:2], ({"stored": 1, "failed": 2}, [2, 3]))
+
+
+def test_a_denied_channel_stops_no_other(_daemon):
+    """The token may not write the first channel, and may not read the second, which the repetition must."""
+    it = Guarded()
+    token = make_token("some", "write@2/b,write@2/c,read@2/c", it.file)
+    with it:
+        lines = [line_of(name, "x", timestamp=OLD) for name in "aabbcc"]
+        flags = "-c", "1", "--token", token
+        equal(load(it.daemon, text_of(lines[:5]), *flags, expect=1)[:2], ({"stored": 3, "failed": 2}, [1, 2]))
+        counts, failed, _ = load(it.daemon, text_of(lines), *flags, expect=1)
+        equal((counts, failed), ({"stored": 1, "duplicates": 1, "failed": 4}, [1, 2, 3, 4]))
+
+
+def test_an_export_fails_without_its_holds(_daemon):
+    """Only a token that may not read the holds gives an export without them."""
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(500 if "holds" in self.path else 200)
+            self.end_headers()
+            self.wfile.write(b"{}")
+
+        def log_message(self, *_):
+            pass
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        proxy.address = f"127.0.0.1:{proxy.server_port}"
+        threading.Thread(target=proxy.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            ctl(proxy, "export", "--all", expect=4)
+        finally:
+            proxy.shutdown()
 
 
 def test_times_of_neighbours(daemon):
@@ -408,7 +467,7 @@ def convert(*words, expect=0):
     done = subprocess.run(
         [os.path.join(ROOT, "scripts", "convert-export"), *words], capture_output=True, encoding="utf-8", check=False
     )
-    check(done.returncode == expect and "Traceback" not in done.stderr and (expect == 0 or not done.stdout), done)
+    check(done.returncode == expect and "Traceback" not in done.stderr, done.stderr)
     return done
 
 
@@ -463,7 +522,6 @@ def test_slack(daemon):
             },
             {"subtype": "message_deleted", "ts": "1460090003.000000", "original_ts": "1460000001.000000"},
             {"subtype": "tombstone", "ts": "1460090004.000000"},
-            7,
             first,
             {"text": "no time", "attachments": [{"title": "card"}], "blocks": [{"type": "rich_text"}]},
         ],
@@ -506,20 +564,118 @@ def test_slack(daemon):
         },
         {
             "reactions": 2,
-            "profiles": 2,
+            "profiles": 1,
             "repetitions": 1,
-            "not objects": 1,
             "contents of files": 1,
             "deletes": 2,
             "export lacks": 1,
         },
         other_time=1,
     )
-    empty = write_files(daemon, "empty", {"channels.json": files["channels.json"], "küche/day.json": [first]})[1]
-    done = convert("slack", empty)
-    check(not done.stdout and "converted 0 messages" in done.stderr and "1 other files" in done.stderr, done)
-    broken = write_files(daemon, "broken", files | {"D1/2016-04-09.json": "[{"})[1]
-    check("D1/2016-04-09.json" in convert("slack", broken, expect=1).stderr, "the file is named")
+
+
+def zip_of(files):
+    """The bytes of a zip file. A name in bytes is stored unchanged, without the flag for UTF-8."""
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w") as archive:
+        for name, content in files.items():
+            stand_in = "?" * len(name) if isinstance(name, bytes) else name
+            archive.writestr(stand_in, content if isinstance(content, (str, bytes)) else json.dumps(content))
+    ret = data.getvalue()
+    for name in files:
+        ret = ret.replace(b"?" * len(name), name) if isinstance(name, bytes) else ret
+    return ret
+
+
+def check_odd_exports(daemon, kind, cases, *flags):
+    """cases: the input, the texts that it must give, and what the error must name, or None for success."""
+    path, wrong = os.path.join(daemon.directory, "odd-" + kind), []
+    for number, (data, texts, error) in enumerate(cases):
+        with open(path, "wb") as file:
+            file.write(zip_of(data) if isinstance(data, dict) else data)
+        command = [os.path.join(ROOT, "scripts", "convert-export"), kind, path, *flags]
+        done = subprocess.run(command, capture_output=True, encoding="utf-8", check=False)
+        found = "".join(json.loads(line)["payload"]["text"] for line in done.stdout.splitlines())
+        is_reported = (error or "") in done.stderr and "Traceback" not in done.stderr and "secret" not in done.stderr
+        if (found, done.returncode) != (texts, int(error is not None)) or not is_reported:
+            wrong.append(f"case {number}: {found!r}, exit code {done.returncode}: {done.stderr[:100]}")
+    check(not wrong, "\n".join(wrong))
+
+
+def test_odd_exports_of_slack(daemon):
+    def day(text, ts="1460000001.0", **more):
+        return [{"user": "U1", "ts": ts, "text": text, **more}]
+
+    good = {"channels.json": [{"id": "C1", "name": "küche"}], "küche/2016-04-07.json": day("a", "1460000000.0")}
+    later = "küche/2016-04-08.json"
+    cases = [
+        ({"top\\" + name.replace("/", "\\"): content for name, content in good.items()}, "a", None),
+        (good | {later.encode("cp437"): day("b")}, "ab", None),
+        (good | {"./ku\u0308che/2016-04-08.json": day("b"), "top/__MACOSX/küche/._2016-04-08.json": "x"}, "ab", None),
+        (good | {later: json.dumps(day("b")).encode("utf-16")}, "ab", None),
+        (good | {"küche/2016-04-08 (1).json": day("b")}, "ab", None),
+        (good | {later: day(["b"])}, 'a["b"]', None),
+        (good | {"küche/2016-04-01.json": '[{"text": "secret', later: day("b")}, "ab", "2016-04-01.json"),
+        (good | {later: ["secret", *day("b")]}, "ab", "not objects"),
+        (good | {later: day("secret", "1460000000.0")}, "a", "different messages"),
+        (good | {"dms.json": "[", "D1/2016-04-07.json": day("b")}, "a", "D1: no list"),
+        (good | {"part-2.zip": zip_of(good)}, "a", "part-2.zip"),
+        ({"channels.json": good["channels.json"]}, "", "no messages"),
+    ]
+    check_odd_exports(daemon, "slack", cases)
+
+
+def test_odd_exports_of_telegram(daemon):
+    def chat(number, text, **more):
+        return {"id": number, "messages": [{"id": 1, "date_unixtime": "1460000000", "text": text, **more}]}
+
+    def export(*chats, encoding="utf-8"):
+        return json.dumps({"chats": {"list": [*chats, chat(9, "z")]}}).encode(encoding)
+
+    local = {"id": 2, "date": "2016-04-07T10:00:00", "text": "b"}
+    cases = [
+        (export(encoding="utf-16"), "z", None),
+        (export(chat(1, "a")).replace(b'"a"', b'"\0\xff"'), "\0\ufffdz", None),
+        (export(chat(1, None, text_entities=[{"text": "a"}])), "az", None),
+        (export({"id": 1, "messages": chat(1, "a")["messages"] + [local]}), "abz", None),
+        (export(chat(None, "secret")), "z", "chat number 1"),
+        (export({"id": 1, "messages": {"1": local}}), "z", "chat 1"),
+        (json.dumps({"chats": [chat(1, "a")]}).encode(), "", "not an array"),
+    ]
+    check_odd_exports(daemon, "telegram", cases)
+
+
+def test_odd_exports_of_mattermost(daemon):
+    def post(text, **more):
+        return {"type": "post", "post": {"team": "t", "channel": "c", "create_at": OLD, "message": text, **more}}
+
+    def export(*lines):
+        return text_of([{"type": "version", "version": 1}, *lines, post("z")])
+
+    cases = [
+        ({"top/import.jsonl": export().replace("\n", "\r\n").encode("utf-16"), "top/data/a.jsonl": "x"}, "z", None),
+        (export(post("a"), post("a")).encode(), "az", None),
+        (export('{"message": "secret').encode(), "z", "line 2"),
+        (export({"type": "direct_post", "direct_post": {"channel_members": []}}).encode(), "z", "line 2"),
+        (export({"type": "group_post"}).encode(), "z", "line 2"),
+        (export(post("a", replies={"message": "secret"})).encode(), "az", "line 2"),
+    ]
+    check_odd_exports(daemon, "mattermost", cases)
+
+
+def test_odd_exports_of_chatgpt(daemon):
+    def talk(name, content):
+        return {"id": name, "title": "-", "mapping": {"m": {"message": {"content": content}}}}
+
+    good, second = {"conversations-001.json": [talk("z", {"parts": ["z"]})]}, "conversations-000.json"
+    cases = [
+        (good | {second: [talk("a", "a"), talk("b", {"parts": "b"})]}, "-a-b-z", None),
+        (good | {second: '[{"title": "secret'}, "-z", second),
+        (good | {second: [{"id": "a", "messages": ["secret"]}]}, "-z", "conversation a"),
+        (good | {second: [{"id": "a", "mapping": {"m": {"parent": "m"}}}]}, "-z", "conversation a"),
+        (good | {"part-2.zip": zip_of(good), "upload.zip": zip_of({"a": "x"})}, "-z", "(errors: 1)"),
+    ]
+    check_odd_exports(daemon, "chatgpt", cases, "--owner", "ann")
 
 
 def test_telegram(daemon):
@@ -654,7 +810,9 @@ def test_mattermost(daemon):
         {"type": "direct_post", "direct_post": post("bob", 1, "hi", channel_members=["bob", "ann"])},
     ]
     folder, archive = write_files(
-        daemon, "mattermost", {"import.jsonl": text_of(lines), "data/other": text_of(lines[1:])}
+        daemon,
+        "mattermost",
+        {"import.jsonl": text_of(lines), "data/other": text_of([lines[0] | {"version": 2}, *lines[1:]])},
     )
     done = convert("mattermost", archive)
     equal(convert("mattermost", f"{folder}/import.jsonl").stdout, done.stdout)
@@ -712,7 +870,6 @@ def test_chatgpt(daemon):
         "rules": node("hidden", "system", None, "be brief"),
         "q": node("rules", "user", 1, image, "soup?"),
         "code": node("a", "tool", 2, content_type="code", text="1+1", language="python"),
-        "loop": node("loop", "user", 1, "x"),
     }
     first["a"]["message"]["status"] = "in_progress"
     check_conversion(
@@ -739,7 +896,7 @@ def test_chatgpt(daemon):
                 ),
             ]
         },
-        {"empty messages": 1, "ancestors": 1, "conversations with 'is_starred'": 1, "messages with 'status'": 1},
+        {"empty messages": 1, "conversations with 'is_starred'": 1, "messages with 'status'": 1},
         other_time=2,
     )
     Client(daemon).delete(f"{path_of(channel)}/messages/5", expect=200)
