@@ -29,11 +29,17 @@ export function driverOf(lethe) {
   let cursor = null;
   let client;
   let newClient;
+  const realNow = Date.now;
 
   const remove = (isGone) => rows.forEach((one, key) => isGone(one) && rows.delete(key));
   const cache = {
     get: async (channel) => JSON.parse(copies.get(channel) ?? "null"),
-    set: async (channel, copy) => copies.set(channel, JSON.stringify(copy)),
+    async set(channel, copy) {
+      if (copy.messages.some((one) => one.payload === "too large")) {
+        throw new lethe.LetheError({ status: 0, code: "full", detail: "the cache is full" });
+      }
+      copies.set(channel, JSON.stringify(copy));
+    },
   };
   const store = {
     cursor: async () => cursor,
@@ -63,6 +69,19 @@ export function driverOf(lethe) {
     names: () => [...Object.getOwnPropertyNames(lethe.Client.prototype), ...Object.keys(lethe)],
     markRead: (...values) => lethe.markRead(...values.slice(0, -1)),
     trim: lethe.trim,
+    shiftClock: (seconds) => void (Date.now = () => realNow() + 1000 * seconds),
+    shown: async (channel) => lethe.messagesOf(await cache.get(channel)),
+
+    /** Returns the first items of a stream, with the code of each error in its place. null is the end. */
+    async outcomes(method, ...values) {
+      const { count, ...options } = values.pop();
+      const stream = client[method](...values, options);
+      const found = [];
+      while (found.length < count) {
+        found.push(await stream.next().then(({ value }) => value ?? null, (error) => error.code));
+      }
+      return found;
+    },
 
     /** Sends the payloads of a channel, first from its history, and then from its copy. */
     async sendAgain(source, target) {

@@ -14,6 +14,7 @@ import json
 import os
 import random
 import sys
+import time
 
 import lethe
 
@@ -22,6 +23,7 @@ OTHER_CHANNEL = "9/other"
 forks = itertools.cycle([True] if os.environ.get("FULL") == "1" else [True] + 4 * [False])
 copies = {}  # as JSON
 rows = {}
+real_time = time.time
 
 
 class Cache:
@@ -29,6 +31,8 @@ class Cache:
         return json.loads(copies.get(channel, "null"))
 
     def set(self, channel, copy):
+        if any(one["payload"] == "too large" for one in copy["messages"]):
+            raise lethe.LetheError({"status": 0, "code": "full", "detail": "the cache is full"})
         copies[channel] = json.dumps(copy, allow_nan=False)
 
 
@@ -115,6 +119,22 @@ class Commands:
 
     def names(self):
         return dir(self.client) + [name for name in lethe.__all__ if hasattr(lethe, name)]
+
+    def shift_clock(self, seconds):
+        time.time = lambda: real_time() + seconds
+
+    def shown(self, channel):
+        return lethe.messages_of(Cache().get(channel))
+
+    async def outcomes(self, method, *arguments, count, **options):
+        """Returns the first items of a stream, with the code of each error in its place. None is the end."""
+        stream, found = getattr(self.client, method)(*arguments, **options), []
+        for _ in range(count):
+            try:
+                found += await settle(stream, 1) or [None]
+            except lethe.LetheError as error:
+                found.append(error.code)
+        return found
 
     def mark_read(self, *arguments):
         return (lethe.mark_read_async if MODE == "loops" else lethe.mark_read)(*arguments)

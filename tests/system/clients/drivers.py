@@ -29,6 +29,7 @@ for await (const line of createInterface({{ input: process.stdin }})) console.lo
 PAGE_PROGRAM = f"""
 import * as lethe from "{COMPILED}/index.js";
 import {{ driverOf }} from "{HERE}/driver.mjs";
+window.client = lethe;
 window.drive = driverOf(lethe);
 """
 
@@ -157,7 +158,7 @@ def serving(handler, port=0):
 
 
 @contextlib.contextmanager
-def proxied(nodes, call, requests=None):
+def proxied(nodes, call, requests=None, retry_for=60):
     """Puts a proxy before the client, and yields a list of faults, one for each of the next requests.
 
     A fault gets a function that forwards the request, and returns (status, body, headers), or None to close the
@@ -181,7 +182,7 @@ def proxied(nodes, call, requests=None):
 
     with serving(Proxy) as port:
         try:
-            call.connect(f"127.0.0.1:{port}", is_direct=False, timeout=60)
+            call.connect(f"127.0.0.1:{port}", is_direct=False, timeout=60, retry_for=retry_for)
             yield faults
             equal(faults, [], "faults without a request")
         finally:

@@ -1,19 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 """The clients as packages: their types, their installation, and the examples of their READMEs."""
+import contextlib
 import glob
 import os
+import pathlib
 import re
+import secrets
 import shutil
 import tempfile
 
-from tests.lib import BUILD, ROOT, check, equal, run
+from tests.lib import BUILD, ROOT, check, equal, run, wait_until
 from tests.lib.programs import CLIENT_PYTHON
 
 from .drivers import CLIENTS, COMPILED
 
-LOCAL_STORAGE = """
-const saved = new Map();
-const localStorage = { getItem: (key) => saved.get(key) ?? null, setItem: (key, text) => saved.set(key, text) };
+CACHES = """
+const responses = new Map();
+const match = (url) => responses.get(url)?.clone();
+const caches = { open: () => ({ match, put: (url, response) => responses.set(url, response) }) };
 """
 
 
@@ -70,9 +74,49 @@ def typescript_package(nodes):
         readme = install(project, "typescript")
         equal(text_of(project, "node_modules", "lethe-client", "LICENSE"), text_of(ROOT, "LICENSE"))
         for text in examples_of(os.path.join(CLIENTS, "typescript", "README.md"), "js", nodes):
-            run(["node", "--input-type=module", "-e", LOCAL_STORAGE + text], 120, cwd=project)
+            run(["node", "--input-type=module", "-e", CACHES + text], 120, cwd=project)
     declarations = text_of(COMPILED, "client.d.ts")
     check_reference(readme, set(re.findall(r"(?m)^    (\w+)[(<]", declarations)) - {"constructor"})
+
+
+def check_cache_of_readme(nodes, run_example, folder):
+    """The example shows each new text. After their delete and one more run, no file in the folder has any."""
+    node, path, mark = nodes.node(1), "/v1/channels/2/room-1/messages", secrets.token_hex(8)
+
+    def files_with_texts():
+        found = []
+        for file in pathlib.Path(folder).rglob("*"):
+            with contextlib.suppress(FileNotFoundError):  # a browser removes files at any time
+                if file.is_file() and mark.encode() in file.read_bytes():
+                    found.append(file)
+        return found
+
+    for number in range(3):
+        body = {"payload": mark + str(number) * 600, "client_msg_no": f"{mark}-{number}"}
+        seq = node.insist("POST", path, body).json["message_seq"]
+        check(body["payload"] in run_example(), "the example shows the text")
+    wait_until(files_with_texts, 60, "the search finds the texts before their delete")
+
+    node.insist("DELETE", f"{path}?start_seq=1&end_seq={seq}")
+    check(mark not in run_example(), "the example shows a deleted text")
+    wait_until(lambda: not files_with_texts(), 30, "the deleted texts leave the files")
+
+
+def python_cache(nodes):
+    examples = examples_of(os.path.join(CLIENTS, "python", "README.md"), "python", nodes)
+    (text,) = (one for one in examples if "lethe.sync(" in one)
+    with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
+        check_cache_of_readme(nodes, lambda: run([CLIENT_PYTHON, "-c", text], 120, cwd=folder)[1], folder)
+
+
+def typescript_cache(nodes, browser):
+    examples = examples_of(os.path.join(CLIENTS, "typescript", "README.md"), "js", nodes)
+    (text,) = (one for one in examples if "lethe.sync(" in one)
+    body = re.sub(r'import (.*) from "lethe-client"', r"const \1 = window.client", text)
+    script = f"""
+        const lines = [], console = {{ log: (...values) => lines.push(values) }};
+        return (async () => {{ {body} }})().then(() => JSON.stringify(lines));"""
+    check_cache_of_readme(nodes, lambda: browser.run(script), browser.folder)
 
 
 def typescript_names():

@@ -77,11 +77,15 @@ def tests_of(nodes, drivers):
         if IS_FULL:
             tests["python: types"] = (packages.python_types,)
             tests["python: package"] = (packages.python_package, nodes)
+        tests["python: the cache of the README"] = (packages.python_cache, nodes)
         tests["python: hosts"] = (python_hosts, nodes)
     if typescript := [call for call in drivers if not call.is_python]:
         if IS_FULL:
             tests["typescript: package"] = (packages.typescript_package, nodes)
         tests["typescript: names"] = (packages.typescript_names,)
+        for call in typescript:
+            if isinstance(call, BrowserDriver):
+                tests["typescript: the cache of the README"] = (packages.typescript_cache, nodes, call.browser)
         tests["typescript: hosts"] = (typescript_hosts, nodes)
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():

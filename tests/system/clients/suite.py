@@ -9,7 +9,7 @@ import time
 import urllib.parse
 import zlib
 
-from tests.lib import LETHECTL, LETHED, check, equal, retry, run
+from tests.lib import LETHECTL, LETHED, check, equal, retry, run, wait_until
 from tests.lib.certificates import verdict
 
 from .drivers import (
@@ -150,20 +150,23 @@ def test_an_error_says_whether_the_write_was_applied(nodes, call):
         equal(payloads(call("history", room)), ["a"])
 
 
+def fails_for(room, status, code):
+    """A fault for a sync: one channel has an error."""
+    channel_type, channel_id = room.split("/", 1)
+    entry = {"channel_type": int(channel_type), "channel_id": channel_id, "status": status, "code": code, "detail": ""}
+
+    def change(reply):
+        reply["channels"] = [entry, *(one for one in reply["channels"] if one["channel_id"] != channel_id)]
+
+    return altered(change)
+
+
+def saved(call, room):
+    return payloads(call.last["cache"][room]["messages"])
+
+
 def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
     rooms = [f"2/inside-{call.name}-{n}" for n in (1, 2)]
-
-    def first_has(status, code):
-        def change(reply):
-            reply["channels"][0] = {
-                "channel_type": 2,
-                "channel_id": rooms[0][2:],
-                "status": status,
-                "code": code,
-                "detail": "",
-            }
-
-        return altered(change)
 
     def counts():
         return [len(call.last["cache"][room]["messages"]) for room in rooms]
@@ -172,13 +175,129 @@ def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
         call.fill(room, 1)
     call("feed", call.name, "$store", prefix=rooms[0])
     with proxied(nodes, call) as faults:
-        faults.append(first_has(403, "forbidden"))
+        faults.append(fails_for(rooms[0], 403, "forbidden"))
         equal((call.error("sync", "$cache", rooms), counts()), (["Denied", "forbidden"], [0, 1]))
-        faults += [instead(200), first_has(503, "no_leader")]  # the first is the login page of a network
+        faults += [instead(200), fails_for(rooms[0], 503, "no_leader")]  # the first is the login page of a network
         equal((call("sync", "$cache", rooms, wait=60), counts()), (rooms[:1], [1, 1]))
         faults.append(instead(404))  # only Lethe can say that the store must be cleared
         equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["NotFound", "http_error"])
         equal(payloads(call.last["rows"]), [1])
+
+
+def test_the_clock_of_a_device_only_hides(nodes, call):
+    room = f"2/clock-{call.name}"
+
+    def shown_at(shift):
+        call("shift_clock", shift)
+        try:
+            call("sync", "$cache", [room], newest=1)
+            call("load_older", "$cache", room)
+            return payloads(call("shown", room))
+        finally:
+            call("shift_clock", 0)
+
+    call("batch", room, [{"payload": n, "from_uid": "ann", "ttl": 3600} for n in (1, 2)])
+    equal([shown_at(shift) for shift in (7200, 0, 7200, 0)], [[], [1, 2], [], [1, 2]])
+
+    call("send", room, 3, from_uid="ann", ttl=1)
+    shown_at(-7200)
+    wait_until(lambda: shown_at(-7200) == [1, 2] == saved(call, room), 60, "the expiry reaches a slow device")
+
+
+def test_a_channel_that_fails_stops_no_other(nodes, call):
+    bad, good = (f"2/{name}-{call.name}" for name in ("bad", "good"))
+    call.fill(bad, 1)
+    call.fill(good, 9)
+    call("sync", "$cache", [bad, good], newest=1)
+
+    # Each delete takes the only message of the copy, so a second request must bring the one before it.
+    call("delete", good, 9)
+    equal(call.error("sync", "$cache", ["2/" + "\u00e9" * 128, good]), ["Invalid", "bad_channel"])
+    equal((saved(call, good), [name for name in call.last["cache"] if len(name) > 100]), ([8], []))
+
+    call("delete", good, 8)
+    call("send", bad, "too large", from_uid="ann")
+    equal((call.error("sync", "$cache", [bad, good]), saved(call, good)), (["LetheError", "full"], [7]))
+    call("delete", bad, 2)
+
+    with proxied(nodes, call, retry_for=0) as faults:
+        call("delete", good, 7)
+        faults.append(fails_for(bad, 503, "no_leader"))
+        equal(call("outcomes", "watch", "$cache", [bad, good], count=2), [[good], "no_leader"])
+        equal((saved(call, bad), saved(call, good)), ([1], [6]))
+
+    with proxied(nodes, call) as faults:
+        call("delete", good, 6)
+        faults.append(fails_for(bad, 503, "no_leader"))
+        lists = call("outcomes", "watch", "$cache", [bad, good], count=1)
+        equal((lists, saved(call, good)), ([[good]], [5]))
+
+
+def test_a_copy_that_no_delete_can_reach_is_emptied(nodes, call):
+    room = f"2/forbidden-{call.name}"
+    call.fill(room, 2)
+    call("sync", "$cache", [room])
+    call("mark_read", "$cache", room, 1)
+
+    with proxied(nodes, call) as faults:
+        faults.append(instead(403))  # a proxy says nothing about the channel
+        equal((call.error("sync", "$cache", [room]), saved(call, room)), (["Denied", "http_error"], [1, 2]))
+        faults.append(fails_for(room, 403, "forbidden"))
+        equal((call("outcomes", "watch", "$cache", [room], count=2), saved(call, room)), ([[room], "forbidden"], []))
+
+    call("sync", "$cache", [room])
+    equal((saved(call, room), call.last["cache"][room]["unread"]), ([1, 2], 1))
+
+
+def test_a_damaged_message_is_reported_after_the_others(nodes, call):
+    room = f"2/damaged-{call.name}"
+    call.fill(room, 20)
+
+    def damage(page):
+        page["damaged"] = [{"start_seq": 1, "end_seq": 1}]
+        del page["messages"][0]
+
+    with proxied(nodes, call) as faults:
+        faults.append(altered(damage))
+        *messages, error, end = call("outcomes", "history", room, count=21)
+        equal((error, end), ("damaged", None))
+        equal(payloads(messages), list(range(2, 21)))
+
+        faults += [intact, altered(damage)]
+        call("sync", "$cache", [room], newest=1)
+        equal((call.error("load_older", "$cache", room), saved(call, room)), (["Unavailable", "damaged"], [20]))
+
+
+def test_a_feed_starts_again_only_without_its_consumer(nodes, call):
+    room, other = f"2/again-{call.name}", f"2/before-{call.name}"
+    call.fill(room, 2)
+    call("feed", f"again-{call.name}", "$store", prefix=room)
+    call("feed", f"before-{call.name}", "$store", prefix=other)  # the store has lost its place
+
+    with proxied(nodes, call) as faults:
+        faults += [refusal(410, "unknown_history"), instead(404)]
+        equal(call.error("feed", f"again-{call.name}", "$store", prefix=room), ["NotFound", "http_error"])
+    call("feed", f"again-{call.name}", "$store", prefix=room)
+    equal(payloads(call.last["rows"]), [1, 2])
+
+    for name in ("again", "before"):
+        call("remove_consumer", f"{name}-{call.name}")
+
+
+def test_a_tail_after_a_reset_learns_of_a_forgotten_channel(nodes, call):
+    room = f"2/reset-{call.name}"
+    call.fill(room, 3, room)
+    call("history", room)
+    position = call.last["position"]
+    with proxied(nodes, call) as faults:
+        faults.append(fails_for(room, 410, "unknown_history"))
+        reset, first = call("tail", room, position=position, heartbeat=0.05, take=2)
+    equal((reset["event"], first["message"]["payload"]), ("reset", 1))
+
+    job_id = call("start_delete", room, channel=room, forget_channels=True)["job_id"]
+    wait_until(lambda: call("job", job_id)["state"] == "done", 60, "the channel is forgotten")
+    (event,) = call("tail", room, position=first["position"], heartbeat=0.05, take=1)
+    equal(event.get("ranges"), [{"start_seq": 1, "end_seq": 3}])
 
 
 def test_history_selects_as_http_does(nodes, call):
@@ -234,7 +353,10 @@ def test_a_send_that_stores_nothing_fails(nodes, call):
     with proxied(nodes, call) as faults:
         faults.append(altered(lambda reply: reply["results"][0].update(status=503, code="no_leader", detail="")))
         check(call("send_many", [{"channel": room, "payload": "e", "from_uid": "ann"}])[0]["duplicate"])
-    equal(payloads(call("history", room)), ["c", "d", "e"])
+    messages = [{"channel": name, "payload": "f", "from_uid": "ann"} for name in ("2/..", room, "2/" + "x" * 256)]
+    equal(call.error("send_many", messages), ["Incomplete", "bad_channel"])
+    equal([one["status"] for one in call.last["problem"]["results"]], [400, 201, 400])
+    equal(payloads(call("history", room)), ["c", "d", "e", "f"])
 
 
 def check_certificate(nodes, call, text, salt=None, *names):

@@ -23,6 +23,7 @@ class Browser:
 
     def __init__(self, stack, width=1280, height=900, dark=False):
         self.port, folder = free_port(), stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
+        self.folder = folder  # of the profile
         stack.enter_context(background(["chromedriver", f"--port={self.port}"]))
         flags = [
             "--headless=new",

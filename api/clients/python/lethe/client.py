@@ -17,7 +17,6 @@ from .parameters import (
     Time,
     Unset,
     Users,
-    channel_members,
     duration_of,
     filter_members,
     given,
@@ -170,13 +169,7 @@ class AsyncClient:
 
     async def send_many(self, messages: Iterable[AddressedMessage], *, client_msg_no: str | None = None) -> list[Sent]:
         """Stores up to 1,024 messages, each in its own `channel`. Raises Incomplete if some are refused."""
-        key = client_msg_no or writes.new_key()
-        bodies = []
-        for at, one in enumerate(messages):
-            body = writes.message_body(one, f"{key}-{at}")
-            body.pop("channel", None)
-            bodies.append(body | channel_members(one.get("channel", "")))
-        return await writes.send_many(self._net, bodies, key) if bodies else []
+        return await writes.send_many(self._net, messages, client_msg_no or writes.new_key())
 
     async def edit(
         self,
@@ -282,8 +275,8 @@ class AsyncClient:
             existing one as many as before. Only `trim` makes a copy smaller.
         wait: if nothing has changed, it waits up to this many seconds for a change.
 
-        Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date
-        before the error is raised. So after an error or a cancel, any copy may have changed.
+        If a channel fails, the others are brought up to date before the error is raised. So after an error or a cancel,
+        any copy may have changed. The copy of a channel that the token may no longer read is emptied.
         """
         stop = self._net.stop if seconds("wait", wait) else None
         try:
@@ -297,6 +290,7 @@ class AsyncClient:
         """Repeats `sync` until it is closed, on one connection, and yields the channels that have changed.
 
         The first list comes as soon as the copies are up to date. After `heartbeat` quiet seconds, the list is empty.
+        If a channel fails, the changes of the others come before its error.
         """
         sync = Sync(self._net, cache, channels, newest)
         return self._stream(Watch(sync, seconds("heartbeat", heartbeat, 0.001)))

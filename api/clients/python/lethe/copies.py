@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""How a Copy changes. Nothing here uses the network, and no function changes its arguments."""
+"""How a Copy changes. Nothing here uses the network, and no function changes its arguments.
+
+Only a reply removes a message, also one that has expired. The clock of the device can be wrong, so it only hides.
+"""
 import bisect
 import json
 import time
@@ -34,9 +37,13 @@ def altered(copy: Copy, **members: object) -> Copy:
     return cast(Copy, {**copy, **members})
 
 
+def is_expired(message: CopiedMessage) -> bool:
+    return "expires_at" in message and message["expires_at"] <= time.time() * 1000
+
+
 def summary(copy: Copy) -> object:
     """Differs between two copies that look different to a reader."""
-    versions = [(one["message_id"], one["version"]) for one in copy["messages"]]
+    versions = [(one["message_id"], one["version"], is_expired(one)) for one in copy["messages"]]
     return copy["unread"], copy["unread_is_lower_bound"], versions
 
 
@@ -61,11 +68,6 @@ def shortfall(copy: Copy) -> int:
     if copy["position"] is None or not copy["has_older"]:
         return 0
     return max((copy["newest"] or 0) - len(copy["messages"]), 0)
-
-
-def without_expired(copy: Copy) -> Copy:
-    now = time.time() * 1000
-    return altered(copy, messages=[one for one in copy["messages"] if one.get("expires_at", now + 1) > now])
 
 
 def without_oldest(copy: Copy) -> Copy:
@@ -121,12 +123,12 @@ def with_change(copy: Copy, change: Json) -> Copy:
         edit = edited.get(one["message_seq"], one)
         messages.append(edit if edit["version"] > one["version"] else one)  # a page can be newer than this reply
     messages += map(copied, change["messages"])
-    return without_oldest(without_expired(altered(copy, messages=messages, position=change["position"])))
+    return without_oldest(altered(copy, messages=messages, position=change["position"]))
 
 
 def with_older(copy: Copy, older: list[CopiedMessage], has_older: bool) -> Copy:
     first_seq = older[0]["message_seq"] if older else copy["first_seq"]
-    return without_expired(altered(copy, messages=older + copy["messages"], first_seq=first_seq, has_older=has_older))
+    return altered(copy, messages=older + copy["messages"], first_seq=first_seq, has_older=has_older)
 
 
 class Copies:
@@ -164,7 +166,7 @@ class Copies:
 
 def messages_of(copy: Copy) -> list[Message]:
     """Returns the messages of a copy that have not expired, with their payloads as they were sent."""
-    return [message_of(one) for one in without_expired(copy)["messages"]]
+    return [message_of(one) for one in copy["messages"] if not is_expired(one)]
 
 
 def mark_read(cache: Cache, channel: str, seq: int | None = None) -> None:

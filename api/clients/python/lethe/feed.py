@@ -43,8 +43,13 @@ class Feed:
         """Empties the store, and then creates the consumer. Returns its cursor."""
         await self.finished(self.store.clear())
         await self.finished(self.store.commit(None))
-        with contextlib.suppress(NotFound):
+
+        try:
             await self.net.read(Request("DELETE", self.path, expect="name"))
+        except NotFound as error:
+            if error.code != "not_found":  # the consumer may still exist, and would continue at its old cursor
+                raise
+
         cursor: str = (await self.ask(Request("PUT", self.path, self.filter, expect="cursor")))["cursor"]
         return cursor
 

@@ -18,10 +18,11 @@ Unset = EllipsisType  # the default of a condition, so that a None by mistake ca
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 TEXT = r"[^\x00-\x1f\x7f\ud800-\udfff]*"
 CHANNEL = re.compile(rf"(0|[1-9][0-9]{{0,2}})/({TEXT})")
+MAX_ID_BYTES = 255
 NOT_IN_PATHS = ("", ".", "..")
 BAD_CHANNEL = (
-    "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, "
-    "'.' or '..'"
+    "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has 1 to 255 bytes, has no control "
+    "character, and is not '.' or '..'"
 )
 
 
@@ -31,7 +32,7 @@ def given(members: Mapping[str, object]) -> Members:
 
 def split(name: object) -> tuple[int, str]:
     found = CHANNEL.fullmatch(name) if isinstance(name, str) else None
-    if not found or int(found[1]) > 255:
+    if not found or int(found[1]) > 255 or len(found[2].encode()) > MAX_ID_BYTES:
         raise Invalid(problem_of("bad_channel", BAD_CHANNEL))
     return int(found[1]), found[2]
 

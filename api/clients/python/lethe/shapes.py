@@ -201,7 +201,7 @@ class CopiedMessage(Message):
 class Copy(TypedDict):
     """All messages of a channel from `first_seq` to `position`. A copy is plain JSON."""
 
-    messages: list[CopiedMessage]  # oldest first
+    messages: list[CopiedMessage]  # oldest first. Show messages_of, which hides those that have expired
     unread: int  # the number of messages after read_seq, including those that the copy lacks
     unread_is_lower_bound: bool  # show "at least"
     read_seq: int
@@ -215,7 +215,7 @@ class Copy(TypedDict):
 
 
 class MappingCache(Protocol):
-    """A cache such as a dict or a shelf."""
+    """A cache such as a dict."""
 
     def get(self, channel: str, /) -> Copy | None:
         """Returns the copy of the channel, or None."""

@@ -27,6 +27,7 @@ class Source(Generic[T]):
     is_endless = False
     is_done = False
     position: str | None = None
+    error: Exception | None = None  # is raised after the items that were read, so that it keeps none of them back
 
     async def read(self, stop: Stop) -> list[T]:
         """Returns the next items, which may be none."""
@@ -51,7 +52,12 @@ class BaseStream(Generic[T]):
     async def _has_item(self) -> bool:
         try:
             self._stop.check()
-            while not self._items and not self._source.is_done:
+            while not self._items:
+                if error := self._source.error:
+                    self._source.error = None
+                    raise error
+                if self._source.is_done:
+                    break
                 self._items.extend(await self._source.read(self._stop))
         except Stopped:
             return False
@@ -119,13 +125,12 @@ class Pages(Source[T]):
         self.place = start or {}
         self.size = limit if limit and limit <= SMALL_LIMIT else FIRST_PAGE
         self.has_more = True
+        self.damaged: list[Json] = []
         self.is_done = limit == 0
 
     async def read(self, stop: Stop | None) -> list[T]:
         query: Members = {**self.filters, **self.place, "limit": min(self.size, self.left or self.size)}
         page = await self.net.read(Request("GET", self.path, query=query, expect=self.member), stop)
-        if "damaged" in page:
-            raise Unavailable(problem_of("damaged", f"damaged messages: {page['damaged']}"))
         if page.get("unknown"):
             raise Unavailable(problem_of("no_leader", f"the list is incomplete: {page['unknown']}"))
         items = page[self.member]
@@ -136,6 +141,10 @@ class Pages(Source[T]):
             self.left -= len(items)
         self.has_more = page["more"]
         self.is_done = not self.has_more or (self.left is not None and self.left <= 0)
+
+        self.damaged += page.get("damaged", [])
+        if self.is_done and self.damaged:
+            self.error = Unavailable(problem_of("damaged", f"damaged messages: {self.damaged}"))
         return [self.convert(item) for item in items]
 
 
@@ -150,6 +159,7 @@ class Reversed(Source[T]):
         while not self.pages.is_done:
             self.items += await self.pages.read(stop)
         self.position = self.pages.position
+        self.error = self.pages.error
         self.is_done = True
         return self.items[::-1]
 

@@ -11,7 +11,7 @@ import time
 import zlib
 
 from .errors import error_of, require
-from .parameters import channel_members, given, path_of, seconds, whole
+from .parameters import channel_members, path_of, seconds, whole
 from .payloads import Json, message_of
 from .shapes import Event
 from .streams import Source
@@ -90,7 +90,7 @@ class Tail(Source[Event]):
 
     async def read(self, stop: Stop) -> list[Event]:
         end = time.monotonic() + self.heartbeat
-        if self.place is None and (events := await self.begin(stop)):
+        if not (self.place and self.place.position) and (events := await self.begin(stop)):
             return events
         attempts = Attempts(self.net, stop=stop)
         while True:
@@ -105,18 +105,22 @@ class Tail(Source[Event]):
             attempts.progress()
 
     async def begin(self, stop: Stop) -> list[Event]:
-        """Gets a position from a page: the newest message, or the first one after `after_seq`."""
-        query = {"after_seq": self.after_seq, "limit": 1}
+        """Gets a position from a page: the newest message, or the first one after `after_seq`.
+
+        No message is yielded without one, because only a position brings the delete of a channel that is forgotten.
+        """
+        after_seq = self.place.seq if self.place else self.after_seq
+        query = {"after_seq": after_seq, "limit": 1}
         page = await self.net.read(Request("GET", self.path, query=query, expect="position"), stop)
-        if self.after_seq is None or not page["messages"]:
-            self.place = Place(page["position"], self.after_seq or 0)
+        if after_seq is None or not page["messages"]:
+            self.place = Place(page["position"], after_seq or 0)
             return []
         self.place = Place(page["position"])
         return [{"event": "message", "message": message_of(page["messages"][0]), "position": page["position"]}]
 
     async def poll(self, wait: float, attempts: Attempts) -> list[Event]:
         assert self.place
-        entry = channel_members(self.channel) | given({"position": self.place.position or None})
+        entry = channel_members(self.channel) | {"position": self.place.position}
         request = Request("POST", "/v1/channels:sync", {"channels": [entry]}, expect="channels", wait=wait)
         end = time.monotonic() + wait
         reply = (await self.net.call(request, attempts)).value

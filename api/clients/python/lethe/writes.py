@@ -3,21 +3,22 @@
 import contextlib
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from .errors import (
     AlreadyDeleted,
     Conflict,
     Held,
     Incomplete,
+    Invalid,
     LetheError,
     OutcomeUnknown,
     Unavailable,
     problem_of,
     require,
 )
-from .parameters import Members, duration_of, given, milliseconds_of, path_of, segment
-from .payloads import Json, payload_members
+from .parameters import Members, channel_members, duration_of, given, milliseconds_of, path_of, segment
+from .payloads import Json, payload_members, to_json
 from .shapes import Deleted, Erasure, StartedJob
 from .transport import MAX_WAIT, MAYBE_APPLIED, Attempts, Failed, Request, Transport, Write
 
@@ -61,7 +62,26 @@ def check_stored(results: list[Json]) -> None:
         raise AlreadyDeleted(problem_of("already_deleted", detail) | {"results": results})
 
 
-async def send_many(net: Transport, messages: list[Members], key: str) -> list[Json]:
+async def send_many(net: Transport, messages: Iterable[Mapping[str, Json]], key: str) -> list[Json]:
+    """A message that cannot be sent gets a result like one that the server refuses, and the others are stored."""
+    bodies, refusals = [], {}
+    for at, one in enumerate(messages):
+        try:
+            body = message_body(one, f"{key}-{at}")
+            body |= channel_members(str(body.pop("channel", "")))
+            to_json(body)
+            bodies.append(body)
+        except Invalid as error:
+            refusals[at] = error.problem | {"status": 400}
+
+    results = await results_of(net, bodies, key) if bodies else []
+    for at, refusal in refusals.items():
+        results.insert(at, refusal)
+    check_stored(results)
+    return results
+
+
+async def results_of(net: Transport, messages: list[Members], key: str) -> list[Json]:
     """Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice."""
     request = Request("POST", "/v1/messages:batch", {"messages": messages}, expect="results")
     attempts = Attempts(net, Write(retry_key=key))
@@ -69,7 +89,6 @@ async def send_many(net: Transport, messages: list[Members], key: str) -> list[J
         results: list[Json] = (await net.call(request, attempts)).value["results"]
         failed = [one for one in results if one["status"] >= 500]
         if not failed:
-            check_stored(results)
             return results
         may_have_stored = any(one["status"] < 300 or one["status"] in MAYBE_APPLIED for one in results)
         await attempts.failed(Failed(failed[0], may_have_stored))

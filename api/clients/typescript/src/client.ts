@@ -39,7 +39,6 @@ import type {
 import {
   type Members,
   SELECTOR,
-  channelMembers,
   durationOf,
   filterMembers,
   milliseconds,
@@ -159,12 +158,9 @@ export class Client {
   /** Stores up to 1,024 messages, each in its own `channel`. Throws Incomplete if some are refused. */
   async sendMany(messages: Iterable<AddressedMessage>, options: SendManyOptions = {}): Promise<Sent[]> {
     only(options, ["clientMsgNo"]);
-    const key = options.clientMsgNo || writes.newKey();
-    const bodies = [...messages].map((one, at) => {
-      only(one, ["channel", "payload", ...MESSAGE]);
-      return { ...writes.messageBody(one, `${key}-${at}`), ...channelMembers(one.channel) };
-    });
-    return bodies.length === 0 ? [] : writes.sendMany(this.net(), bodies, key, options.signal);
+    const list = [...messages];
+    for (const one of list) only(one, ["channel", "payload", ...MESSAGE]);
+    return writes.sendMany(this.net(), list, options.clientMsgNo || writes.newKey(), options.signal);
   }
 
   /** Replaces a payload. Throws Conflict if the message has another version, and NotFound if it was deleted. */
@@ -237,8 +233,8 @@ export class Client {
   /**
    * Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
    *
-   * Expired messages are removed first, also offline. If a channel is refused, the others are brought up to date before
-   * the error is thrown. So after an error or an abort, any copy may have changed.
+   * If a channel fails, the others are brought up to date before the error is thrown. So after an error or an abort,
+   * any copy may have changed. The copy of a channel that the token may no longer read is emptied.
    */
   async sync(cache: CopyCache, channels: Iterable<string>, options: SyncOptions = {}): Promise<string[]> {
     only(options, ["newest", "wait"]);
@@ -248,7 +244,8 @@ export class Client {
 
   /**
    * Repeats `sync` until it is closed, and yields the channels that have changed.
-   * The first list comes as soon as the copies are up to date.
+   * The first list comes as soon as the copies are up to date. If a channel fails, the changes of the others come
+   * before its error.
    */
   watch(cache: CopyCache, channels: Iterable<string>, options: WatchOptions = {}): Stream<string[]> {
     only(options, ["newest", "heartbeat"]);

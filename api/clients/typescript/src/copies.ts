@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a Copy changes. Nothing here uses the network. A function that has nothing to change returns the same object.
+//
+// Only a reply removes a message, also one that has expired. The clock of the device can be wrong, so it only hides.
 import { whole } from "./parameters.js";
 import { type Json, messageOf, toJson, withPlainNumbers } from "./payloads.js";
 import type { CopiedMessage, Copy, CopyCache, Message, SeqRange } from "./shapes.js";
@@ -25,9 +27,13 @@ export function empty(readSeq = 0, newest: number | null = 0): Copy {
   };
 }
 
+function isExpired(message: CopiedMessage): boolean {
+  return (message.expires_at ?? Infinity) <= Date.now();
+}
+
 /** Differs between two copies that look different to a reader. */
 export function summary(copy: Copy): string {
-  const versions = copy.messages.map((one) => `${one.message_id}.${one.version}`);
+  const versions = copy.messages.map((one) => `${one.message_id}.${one.version}.${isExpired(one)}`);
   return [copy.unread, copy.unread_is_lower_bound, ...versions].join(" ");
 }
 
@@ -47,12 +53,6 @@ export function limitOf(copy: Copy): number {
 export function shortfall(copy: Copy): number {
   if (copy.position === null || !copy.has_older) return 0;
   return Math.max((copy.newest ?? 0) - copy.messages.length, 0);
-}
-
-export function withoutExpired(copy: Copy): Copy {
-  const time = Date.now();
-  const messages = copy.messages.filter((one) => (one.expires_at ?? Infinity) > time);
-  return messages.length === copy.messages.length ? copy : { ...copy, messages };
 }
 
 function withoutOldest(copy: Copy): Copy {
@@ -102,12 +102,12 @@ export function withChange(copy: Copy, change: Json): Copy {
     return edit.version > one.version ? edit : one; // a page can be newer than this reply
   });
   const messages = kept.concat(change.messages.map(copied));
-  return withoutOldest(withoutExpired({ ...copy, messages, position: change.position }));
+  return withoutOldest({ ...copy, messages, position: change.position });
 }
 
 export function withOlder(copy: Copy, older: CopiedMessage[], hasOlder: boolean): Copy {
   const firstSeq = older[0]?.message_seq ?? copy.first_seq;
-  return withoutExpired({ ...copy, messages: older.concat(copy.messages), first_seq: firstSeq, has_older: hasOlder });
+  return { ...copy, messages: older.concat(copy.messages), first_seq: firstSeq, has_older: hasOlder };
 }
 
 export async function load(cache: CopyCache, channel: string): Promise<Copy> {
@@ -126,7 +126,7 @@ export function update(cache: CopyCache, channel: string, change: (copy: Copy) =
 
 /** Returns the messages of a copy that have not expired, with their payloads as they were sent. */
 export function messagesOf(copy: Copy): Message[] {
-  return withoutExpired(copy).messages.map((one) => messageOf(one));
+  return copy.messages.filter((one) => !isExpired(one)).map((one) => messageOf(one));
 }
 
 /** Marks the messages up to `seq` as read; by default, all that the copy has. It works offline. */

@@ -7,10 +7,11 @@ import { type Json, hasLoneSurrogate, kindOf } from "./payloads.js";
 export type Members = Record<string, unknown>;
 
 const DAY = 86_400_000;
+const MAX_ID_BYTES = 255;
 const NOT_IN_PATHS = ["", ".", ".."];
 const BAD_CHANNEL =
-  "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has no control character and is not empty, " +
-  "'.' or '..'";
+  "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has 1 to 255 bytes, has no control " +
+  "character, and is not '.' or '..'";
 
 export const SELECTOR = ["channel", "prefix", "before", "all"] as const;
 
@@ -27,9 +28,13 @@ function isName(text: unknown): text is string {
   return typeof text === "string" && !/[\x00-\x1f\x7f]/.test(text) && !hasLoneSurrogate(text);
 }
 
+function bytesIn(text: string): number {
+  return encodeURIComponent(text).replace(/%../g, "x").length;
+}
+
 function split(name: unknown): [number, string] {
   const found = isName(name) && /^(0|[1-9]\d{0,2})\/([^]*)$/.exec(name);
-  demand(found && Number(found[1]) <= 255, BAD_CHANNEL, "bad_channel");
+  demand(found && Number(found[1]) <= 255 && bytesIn(found[2]) <= MAX_ID_BYTES, BAD_CHANNEL, "bad_channel");
   return [Number(found[1]), found[2]];
 }
 

@@ -194,7 +194,7 @@ export interface CopiedMessage extends Message {
 
 /** All messages of a channel from `first_seq` to `position`. A copy is plain JSON. */
 export interface Copy {
-  /** Oldest first. */
+  /** Oldest first. Show messagesOf, which hides those that have expired. */
   messages: CopiedMessage[];
   /** The number of messages after `read_seq`, including those that the copy lacks. */
   unread: number;

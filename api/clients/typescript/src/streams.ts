@@ -23,6 +23,8 @@ export interface Source<T> {
   readonly isEndless?: boolean;
   readonly isDone?: boolean;
   readonly position?: string | null;
+  /** Is thrown after the items that were read, so that it keeps none of them back. */
+  error?: unknown;
   /** Returns the next items, which may be none. */
   read(signal: AbortSignal | undefined): Promise<T[]>;
 }
@@ -37,7 +39,11 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
     const withdraw = onAbort(signal, () => control.abort());
     try {
       checkSignal(control.signal);
-      while (taken === items.length && !source.isDone) {
+      while (taken === items.length) {
+        const { error } = source;
+        source.error = undefined;
+        if (error) throw error;
+        if (source.isDone) break;
         items = await source.read(control.signal);
         taken = 0;
       }
@@ -82,6 +88,8 @@ export class Pages<T> implements Source<T> {
   isDone: boolean;
   hasMore = true;
   position: string | null = null;
+  error?: unknown;
+  private readonly damaged: Json[] = [];
   private place: Members;
   private left: number;
   private size: number;
@@ -97,7 +105,6 @@ export class Pages<T> implements Source<T> {
     const { path, member, filters, convert } = this.list;
     const query = { ...filters, ...this.place, limit: Math.min(this.size, this.left) };
     const page = await this.net.read({ method: "GET", path, query, expect: member, signal });
-    if (page.damaged) throw new Unavailable(problemOf("damaged", `damaged messages: ${JSON.stringify(page.damaged)}`));
     if (page.unknown) throw new Unavailable(problemOf("no_leader", `the list is incomplete: ${page.unknown}`));
     const items: Json[] = page[member];
     this.place = { cursor: page.next_cursor };
@@ -106,6 +113,11 @@ export class Pages<T> implements Source<T> {
     this.left -= items.length;
     this.hasMore = page.more;
     this.isDone = !this.hasMore || this.left <= 0;
+
+    this.damaged.push(...(page.damaged ?? []));
+    if (this.isDone && this.damaged.length > 0) {
+      this.error = new Unavailable(problemOf("damaged", `damaged messages: ${JSON.stringify(this.damaged)}`));
+    }
     return items.map((item) => convert(item));
   }
 }
@@ -114,6 +126,7 @@ export class Pages<T> implements Source<T> {
 export class Reversed<T> implements Source<T> {
   isDone = false;
   position: string | null = null;
+  error?: unknown;
   private readonly items: T[] = [];
 
   constructor(private readonly pages: Pages<T>) {}
@@ -121,6 +134,7 @@ export class Reversed<T> implements Source<T> {
   async read(signal: AbortSignal | undefined): Promise<T[]> {
     while (!this.pages.isDone) this.items.push(...(await this.pages.read(signal)));
     this.position = this.pages.position;
+    this.error = this.pages.error;
     this.isDone = true;
     return this.items.reverse();
   }

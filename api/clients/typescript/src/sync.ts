@@ -3,8 +3,10 @@
 //
 // A copy is always right as of its position. A reply is applied only to a copy that still has the position of the
 // request. A page of older messages is read and stored while that position cannot move, so no delete can pass it.
+//
+// Each round does all that it can for each channel. What has failed for some of them is retried or reported after it.
 import * as copies from "./copies.js";
-import { type LetheError, demand, errorOf } from "./errors.js";
+import { Unavailable, demand, errorOf } from "./errors.js";
 import { channelMembers, nameOf, pathOf, whole } from "./parameters.js";
 import { type Json, messageOf } from "./payloads.js";
 import { type Poller, QUIET_PAUSE, partsOf } from "./poller.js";
@@ -22,7 +24,12 @@ export class Sync {
   private readonly latest = new Map<string, Copy>();
   /** The summaries that the caller knows. */
   private readonly reported = new Map<string, string>();
-  private readonly refusals = new Map<string, LetheError>();
+  /** Of this round. */
+  private readonly errors = new Map<string, unknown>();
+  /** Of this round; another one may succeed. */
+  private readonly outages = new Map<string, Failed>();
+  /** Since the outages began. */
+  private retries?: Attempts;
   private signal?: AbortSignal;
 
   constructor(
@@ -34,28 +41,40 @@ export class Sync {
   ) {
     demand(typeof channels !== "string", "'channels' must be a list");
     this.names = [...new Set(channels)];
-    this.names.forEach(channelMembers);
     this.newest = newest === undefined ? null : whole("newest", newest, 1, copies.MAX_NEWEST);
   }
 
-  /** Returns the channels that have changed since the last run. It waits up to `wait` for one. */
+  /** Returns the channels that have changed. It waits up to `wait` for one. */
   async run(wait: number, signal: AbortSignal | undefined): Promise<string[]> {
+    const [changed, error] = await this.rounds(wait, signal, false);
+    if (error) throw error;
+    return changed;
+  }
+
+  /**
+   * Returns the channels that have changed since the last call, and the error of a channel that has failed.
+   * isWatch: changes do not wait for the end of an outage, because the next call continues the retries.
+   */
+  async rounds(wait: number, signal: AbortSignal | undefined, isWatch: boolean): Promise<[string[], unknown]> {
     this.signal = signal;
     const end = now() + wait;
     while (true) {
       checkSignal(signal);
-      this.refusals.clear();
       await this.prepare();
-      if (now() < end && this.names.every((name) => this.isSettled(name))) {
+      if (now() < end && this.errors.size === 0 && this.names.every((name) => this.isSettled(name))) {
         const interests = this.names.map((channel) => ({ channel, position: this.copy(channel).position! }));
         await this.poller.wait(interests, end - now(), signal);
       }
       await this.catchUp();
       await this.complete();
-      for (const refusal of this.refusals.values()) throw refusal;
-      const changed = this.names.filter((name) => this.hasChanged(name));
+
+      const mustRetry = await this.pauseAfterOutage();
+      const changed = [...this.latest.keys()].filter((name) => this.hasChanged(name));
+      if (mustRetry && !(isWatch && changed.length > 0)) continue;
+
+      const [error] = mustRetry ? [] : this.errors.values();
       for (const name of changed) this.reported.set(name, copies.summary(this.copy(name)));
-      if (changed.length > 0 || now() >= end) return changed;
+      if (changed.length > 0 || error || now() >= end) return [changed, error];
       await sleep(Math.min(end - now(), QUIET_PAUSE), signal);
     }
   }
@@ -67,6 +86,39 @@ export class Sync {
     if ((await copies.load(this.cache, name)).position !== null) return this.extend(name, limit, true);
     await this.run(0, signal);
     return copies.messagesOf(await this.update(name, (copy) => ({ ...copy, is_scrolled: true })));
+  }
+
+  /** Returns whether another round must retry some channels. After `retryFor`, an outage becomes an error. */
+  private async pauseAfterOutage(): Promise<boolean> {
+    if (this.outages.size > 0) {
+      const [[name, outage]] = this.outages;
+      this.retries ??= new Attempts(this.net, this.signal);
+      try {
+        await this.retries.failed(outage);
+        return true;
+      } catch (error) {
+        if (!(error instanceof Unavailable)) throw error;
+        this.errors.set(name, error);
+      }
+    }
+
+    this.retries = undefined;
+    return false;
+  }
+
+  /** An error of `work`, also one of the cache, ends the round only for this channel. */
+  private async stepOf(name: string, work: () => Promise<unknown>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      const isOffline = error instanceof Unavailable && error.code !== "damaged";
+      if (isOffline || this.signal?.aborted) throw error;
+      this.errors.set(name, error ?? new Error("the cache has failed"));
+    }
+  }
+
+  private working(names: Iterable<string>): string[] {
+    return [...names].filter((name) => !this.errors.has(name) && !this.outages.has(name));
   }
 
   private copy(name: string): Copy {
@@ -93,17 +145,23 @@ export class Sync {
     return inTurn(this.cache, `position ${name}`, work, this.signal);
   }
 
-  /** Does what needs no network. */
+  /** Begins a round with what needs no network. */
   private async prepare(): Promise<void> {
+    this.errors.clear();
+    this.outages.clear();
+
     for (const name of this.names) {
-      await this.update(name, (copy) => {
-        if (!this.reported.has(name)) this.reported.set(name, copies.summary(copy));
-        return copies.withNewest(copies.withoutExpired(copy), this.newest);
+      await this.stepOf(name, async () => {
+        channelMembers(name); // the server would refuse the whole request for one bad name
+        await this.update(name, (copy) => {
+          if (!this.reported.has(name)) this.reported.set(name, copies.summary(copy));
+          return copies.withNewest(copy, this.newest);
+        });
       });
     }
   }
 
-  private async ask(asked: Map<string, Copy>, newest: number, attempts?: Attempts): Promise<Json> {
+  private async ask(asked: Map<string, Copy>, newest: number): Promise<Json> {
     const channels = [...asked].map(([name, copy]) => ({
       ...channelMembers(name),
       position: copy.position ?? undefined,
@@ -111,7 +169,7 @@ export class Sync {
     }));
     const body = { newest: newest === Infinity ? undefined : newest, channels };
     const call: Call = { method: "POST", path: "/v1/channels:sync", body, expect: "channels", signal: this.signal };
-    return (await this.net.call(call, attempts)).value;
+    return this.net.read(call);
   }
 
   /**
@@ -130,35 +188,37 @@ export class Sync {
   }
 
   private async catchUp(): Promise<void> {
-    const attempts = new Attempts(this.net, this.signal);
-    let requests = this.requestsFor(this.names, true);
+    let requests = this.requestsFor(this.working(this.names), true);
     while (requests.length > 0) {
       const again = new Set<string>();
-      let failure: Failed | undefined;
       for (const [newest, names] of requests) {
         const asked = new Map(names.map((name) => [name, this.copy(name)]));
-        const reply = await this.ask(asked, newest, attempts);
+        const reply = await this.ask(asked, newest);
         if (reply.more) names.forEach((name) => again.add(name));
         for (const change of reply.channels) {
           const name = nameOf(change);
-          if (change.status >= 500) failure = new Failed(change);
-          if (change.status >= 500 || !(await this.apply(name, change, asked.get(name)!, newest))) again.add(name);
+          await this.stepOf(name, async () => {
+            if (!(await this.apply(name, change, asked.get(name)!, newest))) again.add(name);
+          });
         }
       }
-      if (failure) await attempts.failed(failure);
-      else attempts.progress();
-      const names = [...again].filter((name) => !this.refusals.has(name));
-      requests = this.requestsFor(names, false);
+
+      requests = this.requestsFor(this.working(again), false);
     }
   }
 
   /** Applies one channel of a reply. Returns false if the channel must be asked again. */
   private async apply(name: string, change: Json, asked: Copy, newest: number): Promise<boolean> {
-    const isLost = LOST_POSITION.includes(change.code);
-    if (change.status !== 200 && !isLost) {
-      this.refusals.set(name, errorOf(change));
-      return true;
+    if (change.status >= 500) {
+      this.outages.set(name, new Failed(change));
+      return false;
     }
+
+    // No delete would reach the copy any more. It is read anew if access returns.
+    if (change.status === 403) await this.update(name, (copy) => copies.empty(copy.read_seq, copy.newest));
+    const isLost = LOST_POSITION.includes(change.code);
+    if (change.status !== 200 && !isLost) throw errorOf(change);
+
     let isApplied = false;
     const changed = (old: Copy) => {
       const copy = copies.withNewest(old, this.newest); // the caller may have removed the copy from the cache
@@ -174,18 +234,19 @@ export class Sync {
 
   /** Reads what a sync from a position does not bring: older messages, and the count for a new read_seq. */
   private async complete(): Promise<void> {
-    const names = this.names.filter((name) => !this.refusals.has(name));
-    for (const name of names) {
+    for (const name of this.working(this.names)) {
       const missing = copies.shortfall(this.copy(name));
-      if (missing > 0) await this.extend(name, missing, false);
+      if (missing > 0) await this.stepOf(name, () => this.extend(name, missing, false));
     }
-    for (const part of partsOf(names.filter((name) => this.copy(name).needs_count))) {
+
+    for (const part of partsOf(this.working(this.names).filter((name) => this.copy(name).needs_count))) {
       const asked = new Map<string, Copy>(part.map((name) => [name, { ...this.copy(name), position: null }]));
       // A channel that is left out stays a lower bound until the next sync.
       for (const change of (await this.ask(asked, 1)).channels) {
         if (change.status !== 200) continue;
         const name = nameOf(change);
-        await this.update(name, (copy) => copies.withCount(copy, change, asked.get(name)!.read_seq));
+        const counted = (copy: Copy) => copies.withCount(copy, change, asked.get(name)!.read_seq);
+        await this.stepOf(name, () => this.update(name, counted));
       }
     }
   }
@@ -200,6 +261,8 @@ export class Sync {
         const start = { before_seq: asked.first_seq, order: "desc" };
         const pages = new Pages(this.net, { path, member: "messages", convert: copies.copied, limit, start });
         const older = await new Reversed(pages).read(this.signal);
+        if (pages.error) throw pages.error; // a copy has no holes
+
         let isStored = false;
         await this.update(name, (copy) => {
           // `trim` or another tab can have changed the copy.
@@ -215,13 +278,17 @@ export class Sync {
 
 export class Watch implements Source<string[]> {
   readonly isEndless = true;
+  error?: unknown;
   /** The first item comes at once. */
   private wait = 0;
 
   constructor(private readonly sync: Sync, private readonly heartbeat: number) {}
 
   async read(signal: AbortSignal | undefined): Promise<string[][]> {
-    const changed = await this.sync.run(this.wait, signal);
+    const [changed, error] = await this.sync.rounds(this.wait, signal, true);
+    this.error = error;
+    if (error && changed.length === 0) return [];
+
     this.wait = this.heartbeat;
     return [changed];
   }

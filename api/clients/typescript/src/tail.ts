@@ -91,7 +91,7 @@ export class Tail implements Source<TailEvent> {
 
   async read(signal: AbortSignal | undefined): Promise<TailEvent[]> {
     const end = now() + this.heartbeat;
-    let events = this.place ? [] : await this.begin(signal);
+    let events = this.place?.position ? [] : await this.begin(signal);
     while (events.length === 0) {
       const hasWaited = this.isCaughtUp;
       if (hasWaited) {
@@ -105,12 +105,16 @@ export class Tail implements Source<TailEvent> {
     return events;
   }
 
-  /** Gets a position from a page: the newest message, or the first one after `afterSeq`. */
+  /**
+   * Gets a position from a page: the newest message, or the first one after `afterSeq`.
+   * No message is yielded without one, because only a position brings the delete of a channel that is forgotten.
+   */
   private async begin(signal: AbortSignal | undefined): Promise<TailEvent[]> {
-    const query = { after_seq: this.afterSeq, limit: 1 };
+    const afterSeq = this.place?.seq ?? this.afterSeq;
+    const query = { after_seq: afterSeq, limit: 1 };
     const page = await this.net.read({ method: "GET", path: this.path, query, expect: "position", signal });
-    if (this.afterSeq === undefined || page.messages.length === 0) {
-      this.place = new Place(page.position, this.afterSeq);
+    if (afterSeq === undefined || page.messages.length === 0) {
+      this.place = new Place(page.position, afterSeq);
       return [];
     }
     this.place = new Place(page.position);
@@ -118,7 +122,7 @@ export class Tail implements Source<TailEvent> {
   }
 
   private async ask(signal: AbortSignal | undefined): Promise<Json> {
-    const body = { channels: [{ ...channelMembers(this.channel), position: this.place!.position || undefined }] };
+    const body = { channels: [{ ...channelMembers(this.channel), position: this.place!.position }] };
     const call: Call = { method: "POST", path: "/v1/channels:sync", body, expect: "channels", signal };
     const attempts = new Attempts(this.net, signal);
     while (true) {

@@ -5,15 +5,25 @@ import {
   Conflict,
   Held,
   Incomplete,
+  Invalid,
   LetheError,
   OutcomeUnknown,
   Unavailable,
   demand,
   problemOf,
 } from "./errors.js";
-import type { BatchOptions, DeleteOptions, JobOptions, NewMessage, StateOptions, Users } from "./options.js";
+import type {
+  AddressedMessage,
+  BatchOptions,
+  DeleteOptions,
+  JobOptions,
+  NewMessage,
+  StateOptions,
+  Users,
+} from "./options.js";
 import {
   type Members,
+  channelMembers,
   durationOf,
   milliseconds,
   optionalTime,
@@ -21,7 +31,7 @@ import {
   segment,
   selectorMembers,
 } from "./parameters.js";
-import { type Json, payloadMembers } from "./payloads.js";
+import { type Json, payloadMembers, toJson } from "./payloads.js";
 import type { Deleted, Erasure, Job, Sent, StartedJob } from "./shapes.js";
 import { Attempts, type Call, Failed, MAX_WAIT, MAYBE_APPLIED, type Transport, type Write } from "./transport.js";
 import { now, sleep } from "./waiting.js";
@@ -82,22 +92,40 @@ export function checkStored(results: Json[]): void {
   }
 }
 
-/** Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice. */
+/** A message that cannot be sent gets a result like one that the server refuses, and the others are stored. */
 export async function sendMany(
   net: Transport,
-  messages: Members[],
+  messages: AddressedMessage[],
   key: string,
   signal?: AbortSignal,
 ): Promise<Sent[]> {
+  const bodies: Members[] = [];
+  const refusals = new Map<number, Json>();
+  for (const [at, one] of messages.entries()) {
+    try {
+      const body = { ...messageBody(one, `${key}-${at}`), ...channelMembers(one.channel) };
+      toJson(body);
+      bodies.push(body);
+    } catch (error) {
+      if (!(error instanceof Invalid)) throw error;
+      refusals.set(at, { ...error.problem, status: 400 });
+    }
+  }
+
+  const results = bodies.length === 0 ? [] : await resultsOf(net, bodies, key, signal);
+  for (const [at, refusal] of refusals) results.splice(at, 0, refusal);
+  checkStored(results);
+  return results;
+}
+
+/** Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice. */
+async function resultsOf(net: Transport, messages: Members[], key: string, signal?: AbortSignal): Promise<Json[]> {
   const call: Call = { method: "POST", path: "/v1/messages:batch", body: { messages }, expect: "results", signal };
   const attempts = new Attempts(net, signal, { retryKey: key });
   while (true) {
     const results: Json[] = (await net.call(call, attempts)).value.results;
     const failed = results.find((one) => one.status >= 500);
-    if (!failed) {
-      checkStored(results);
-      return results;
-    }
+    if (!failed) return results;
     const mayHaveStored = results.some((one) => one.status < 300 || MAYBE_APPLIED.includes(one.status));
     await attempts.failed(new Failed(failed, mayHaveStored));
   }
