@@ -10,8 +10,9 @@ import json
 import os
 import sqlite3
 import sys
+import time
 
-from lethe import Client, LetheError, mark_read
+from lethe import Client, LetheError, mark_read, messages_of
 
 
 class Cache:
@@ -43,7 +44,39 @@ class Cache:
 
 
 def text_of(message):
-    return json.dumps(message["payload"], ensure_ascii=False)
+    return json.dumps(message["payload"], ensure_ascii=False, default=repr)
+
+
+def sync(lethe, cache, names, wait=0):
+    """Returns a text if some channel is not up to date. The others then are, unless the device is offline."""
+    try:
+        lethe.sync(cache, [*cache.channels(), *names], newest=50, wait=wait)
+        return None
+    except LetheError as error:
+        return f"the cache is not up to date: {error}"
+    finally:
+        cache.scrub()
+
+
+def inbox(cache):
+    lines = []
+    for channel in cache.channels():
+        copy = cache.get(channel)
+        lines.append(" ".join([f"{channel} ({copy['unread']} unread)", *map(text_of, messages_of(copy)[-1:])]) + "\n")
+    return "".join(lines)
+
+
+def watch(lethe, cache, names):
+    shown = None
+    while True:
+        fault = sync(lethe, cache, names, wait=60 if shown is not None else 0)
+        text = inbox(cache) + (f"{fault}\n" if fault else "")
+        if text != shown:
+            print(text, end="")
+        shown = text
+
+        if fault:
+            time.sleep(1)
 
 
 def main(path=None, command=None, *names):
@@ -51,23 +84,18 @@ def main(path=None, command=None, *names):
         sys.exit(__doc__)
     sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)  # the terminal may lack some characters
     lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"), retry_for=5)
-    cache, wait, fault = Cache(path), 0, None
-    while not fault and (command == "watch" or not wait):
-        try:
-            lethe.sync(cache, [*cache.channels(), *names], newest=50, wait=wait)
-        except LetheError as error:
-            fault = f"the cache is not up to date: {error}"
-        cache.scrub()
+    cache = Cache(path)
 
-        for channel in cache.channels():
-            copy = cache.get(channel)
-            if command != "read":
-                print(f"{channel} ({copy['unread']} unread)", *map(text_of, copy["messages"][-1:]))
-            elif channel in names:
-                for message in copy["messages"]:
-                    print(f"{message['message_seq']} {message['from_uid']}: {text_of(message)}")
-                mark_read(cache, channel)
-        wait = 60
+    if command == "watch":
+        return watch(lethe, cache, names)
+
+    fault = sync(lethe, cache, names)
+    if command == "sync":
+        print(inbox(cache), end="")
+    elif copy := cache.get(names[0]):
+        for message in messages_of(copy):
+            print(f"{message['message_seq']} {message['from_uid']}: {text_of(message)}")
+        mark_read(cache, names[0])
     sys.exit(fault)
 
 

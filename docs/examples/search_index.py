@@ -22,7 +22,6 @@ CREATE TABLE IF NOT EXISTS place (id INTEGER PRIMARY KEY, cursor);
 CREATE TABLE IF NOT EXISTS messages
     (id INTEGER PRIMARY KEY, channel, seq, slot, number, text, expires_at, UNIQUE (channel, seq));
 CREATE INDEX IF NOT EXISTS by_number ON messages (slot, number);
-CREATE INDEX IF NOT EXISTS by_expiry ON messages (expires_at) WHERE expires_at NOT NULL;
 CREATE VIRTUAL TABLE IF NOT EXISTS words USING fts5 (text, content=messages, content_rowid=id);
 CREATE TRIGGER IF NOT EXISTS added AFTER INSERT ON messages
     BEGIN INSERT INTO words (rowid, text) VALUES (new.id, new.text); END;
@@ -42,7 +41,6 @@ class Index:
 
     def save(self):
         """Commits, and leaves no deleted text in the file. That rewrites everything, which suits a small index."""
-        self.remove("expires_at <= ?", time.time() * 1000)
         if self.must_scrub:
             # FTS5 keeps deleted words, even after 'optimize'
             self.db.execute("INSERT INTO words (words) VALUES ('rebuild')")
@@ -80,13 +78,15 @@ def main(path=None, command=None, *words):
     if command not in ("update", "follow", "search"):
         sys.exit(__doc__)
     index = Index(path, must_scrub=command != "search")  # the last run may have been killed before its VACUUM
-    index.save()  # removes expired messages, also while Lethe cannot be reached
+    index.save()
     if command == "search":
         sys.stdout.reconfigure(errors="backslashreplace")  # the terminal may lack some characters
+
+        # The feed removes an expired message. The clock of this machine can be wrong, so it only hides one.
         for channel, seq, text in index.db.execute(
             "SELECT channel, seq, snippet(words, 0, '[', ']', '...', 12) FROM words JOIN messages ON id = words.rowid "
-            "WHERE words MATCH ? ORDER BY rank LIMIT 20",
-            ('"' + " ".join(words).replace('"', '""') + '"',),
+            "WHERE words MATCH ? AND (expires_at IS NULL OR expires_at > ?) ORDER BY rank LIMIT 20",
+            ('"' + " ".join(words).replace('"', '""') + '"', time.time() * 1000),
         ):
             print(f"{channel} {seq}:", *text.split())
         return

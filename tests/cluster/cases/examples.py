@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The programs in docs/examples keep copies while they and the nodes are killed, and across a restore that loses
-messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of the index
-has the bytes of one. A restore withdraws what the index has confirmed. No payload stops a program."""
+messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of either
+has the bytes of one. A restore withdraws what the index has confirmed. No payload, channel or clock stops a program."""
 import contextlib
 import glob
 import json
@@ -30,6 +30,11 @@ ODD_PAYLOADS = [
     r'"odd \u0000 \n\r\u2028\uffff"',
     r'"odd \ud83d\ude00 %s"',
 ]
+WITH_FAST_CLOCK = """
+import runpy, sys, time
+time.time = lambda real=time.time: real() + %d
+del sys.argv[0]
+runpy.run_path(sys.argv[0], run_name="__main__")"""
 REFUSED_PAYLOADS = [r'"\ud800"', r'{"text":"\udc00"}', r'{"\ud800":1}', "[" * 65 + "]" * 65]
 
 
@@ -123,7 +128,7 @@ class Copies:
         newest = {row for room in ROOMS for row in sorted(row for row in stored if row[0] == room)[-8:]}
         equal((cached - stored, newest - cached), (set(), set()), "deleted and missing messages of the cache")
         gone = set(self.sent) - {row[2] for row in stored}
-        for name in glob.glob(self.index + "*"):
+        for name in glob.glob(self.index + "*") + glob.glob(self.cache + "*"):
             with open(name, "rb") as file:
                 data = file.read()
             # FTS5 leaves out the first letters that a word shares with the one before it.
@@ -181,38 +186,39 @@ def with_odd_payloads(node, copies):
     example("search_index.py", copies.index, "update")
     expect(r"\U0001f600" in example("search_index.py", copies.index, "search", "odd"), "the index finds the last one")
     expect(r"\U0001f600" in example("offline_cache.py", copies.cache, "sync", "2/odd"), "the cache shows the last one")
+    expect(r"\xff" in example("offline_cache.py", copies.cache, "read", "2/odd"), "the cache shows bytes")
+
+    # If the cache kept the bad name, no later sync would succeed.
+    words = copies.words("offline_cache.py", copies.cache, "sync", "2/" + "x" * 256)
+    equal(run_program(words, 120, may_fail=True, LETHE_SERVER=copies.servers())[0], 1)
     last = insist(node, "GET", "/v1/channels/2/odd")["last_seq"]
     insist(node, "DELETE", f"/v1/channels/2/odd/messages?start_seq=1&end_seq={last}")
 
 
 def with_a_ttl(node, copies):
-    """Both programs remove the message by its time, although the server still has it."""
+    """Both programs hide a message by their clock, and show it again when the clock is corrected."""
 
-    def example(*words):
-        return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
+    def example(*words, ahead=0):
+        python, *arguments = copies.words(*words)
+        command = [python, "-c", WITH_FAST_CLOCK % ahead, *arguments]
+        return retry(lambda: run_program(command, 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
 
     insist(node, "POST", "/v1/channels/2/brief/messages", {"payload": "fleeting", "ttl": "1h", "client_msg_no": "1"})
-    example("search_index.py", copies.index, "update")
-    example("offline_cache.py", copies.cache, "sync", "2/brief")
-    for name, path, words, expire in (
-        (
-            "search_index.py",
-            copies.index,
-            ("search", "fleeting"),
-            "UPDATE messages SET expires_at = expires_at - 3600000",
-        ),
-        (
-            "offline_cache.py",
-            copies.cache,
-            ("read", "2/brief"),
-            "UPDATE copies SET copy = json_replace(copy, '$.messages[0].expires_at', 1) WHERE channel = '2/brief'",
-        ),
+    example("search_index.py", copies.index, "update", ahead=7200)
+    for words in (
+        ("search_index.py", copies.index, "search", "fleeting"),
+        ("offline_cache.py", copies.cache, "read", "2/brief"),
     ):
-        expect("fleeting" in example(name, path, *words), f"{name} has the message")
-        with contextlib.closing(sqlite3.connect(path)) as db, db:
-            db.execute(expire)
-        equal(example(name, path, *words), "")
-    insist(node, "DELETE", "/v1/channels/2/brief")
+        equal(example(*words, ahead=7200), "")
+        expect("fleeting" in example(*words), f"{words[0]} has the message")
+
+    # Only the server can remove this one. The next comparison finds it if it stays.
+    copies.sent.append("%040x" % copies.context.random.getrandbits(160))
+    body = {"payload": copies.sent[-1], "ttl": "1s", "client_msg_no": "2"}
+    insist(node, "POST", "/v1/channels/2/brief/messages", body)
+    example("search_index.py", copies.index, "update")
+    example("offline_cache.py", copies.cache, "sync")
+    retry(lambda: insist(node, "GET", "/v1/channels/2/brief")["message_count"] == 1, 60, "the expiry")
 
 
 def run(context):
