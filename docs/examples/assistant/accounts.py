@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The export and the erasure of all that a user has."""
+import base64
 import contextlib
 import datetime
 import hashlib
@@ -42,6 +43,9 @@ def export(user: str) -> Iterator[str]:
             "time": time.isoformat(timespec="seconds"),
             "content": message["payload"],
         }
+        if isinstance(message["payload"], bytes):
+            entry |= {"content": base64.b64encode(message["payload"]).decode(), "encoding": "base64"}
+
         yield before + separator + json.dumps(entry, ensure_ascii=False)
         before, separator = "", ",\n"
     yield before + "\n]}\n"
@@ -56,6 +60,14 @@ def erase(user: str, key: str) -> dict:
     body = {"from_uid": user, "erase": True, "block": True, "forget_channels": True, "reason": "account deleted"}
     job = lethe.request("POST", "/v1/messages:delete", body=body | {"salt": salt}, repeatable=True)
     return {"job_id": job["id"], "salt": salt}
+
+
+def is_closed(user: str) -> bool:
+    """Returns whether an erasure has begun. What it leaves, under a legal hold or after a failure, must not be shown.
+
+    Each count says whether its user is blocked. That of one channel reads only one slot.
+    """
+    return lethe.count(user, channel=f"2/{user}/").get("blocked", False)
 
 
 def job_of(user: str, job_id: str) -> dict:

@@ -8,25 +8,28 @@ A thread writes the parts of the answer to the draft channel, where every page c
   draft channel stops the thread, in whichever process it runs.
 - The thread writes at least every HEARTBEAT seconds. A draft that is silent for longer than LEASE has lost its
   process, and whoever sees that ends it.
+- If a legal hold keeps the parts, a part with "is_last" ends them.
 - Several processes may end the same answer. They use the same id, so Lethe stores it once.
 """
 import atexit
+import codecs
 import contextlib
 import dataclasses
 import logging
 import queue
 import threading
 import time
+import urllib.parse
 
 import model
-from conversations import ROOT, Conversation, Refused, Tree, lethe
+from conversations import ROOT, Conversation, Refused, Tree, lethe, payload_of
 
 from lethe import Conflict, Denied, Held, LetheError, Message
 
 # In seconds
 PART_INTERVAL = 0.1  # words that come faster share a part
 HEARTBEAT = 3
-LEASE = 15  # the clocks of this machine and of Lethe must differ by much less
+LEASE = 15
 DRAFT_TTL = 12 * 3600  # for a dead draft that no one opens
 
 ANSWER_CHARACTERS = 150_000  # so that a turn fits into a message of 1 MiB
@@ -41,21 +44,24 @@ class Draft:
     question: str
     parts: list[str]
     last_seq: int
-    written_at: float
-
-    @property
-    def is_abandoned(self) -> bool:
-        return time.time() - self.written_at > LEASE
 
 
 def draft_of(messages: list[Message], tree: Tree) -> Draft | None:
     """Returns the answer that is growing. A legal hold can keep the parts of earlier ones in the channel."""
-    if not messages or messages[-1]["payload"]["answer"] in tree.turns:
+    parts = [part for part in map(payload_of, messages) if "answer" in part and "question" in part]
+    if not parts or parts[-1].get("is_last") or parts[-1]["answer"] in tree.turns:
         return None
-    last = messages[-1]
-    answer, question = last["payload"]["answer"], last["payload"]["question"]
-    parts = [one["payload"]["text"] for one in messages if one["payload"]["answer"] == answer]
-    return Draft(answer, question, parts, last["message_seq"], last["timestamp"] / 1000)
+
+    answer, question = parts[-1]["answer"], parts[-1]["question"]
+    texts = [part["text"] for part in parts if part["answer"] == answer]
+    return Draft(answer, question, texts, messages[-1]["message_seq"])
+
+
+def is_abandoned(conversation: Conversation) -> bool:
+    """Lethe's clock decides. If that of this machine were fast, it would cut off every answer."""
+    channel_type, channel_id = conversation.draft_channel.split("/", 1)
+    path = f"/v1/channels/{channel_type}/{urllib.parse.quote(channel_id, safe='')}/messages"
+    return not lethe.request("GET", path, query={"since": f"-{LEASE}s", "limit": 1})["messages"]
 
 
 def read(conversation: Conversation) -> tuple[Tree, Draft | None]:
@@ -73,8 +79,13 @@ def add_part(conversation: Conversation, draft: Draft, text: str, **conditions: 
 
 
 def discard(conversation: Conversation, draft: Draft) -> None:
-    with contextlib.suppress(Held):
+    try:
         lethe.delete_range(conversation.draft_channel, 1, draft.last_seq, clamp=True)
+    except Held:
+        end = {"answer": draft.answer, "question": draft.question, "is_last": True}
+        options = {"ttl": DRAFT_TTL, "expected_last_seq": draft.last_seq}
+        with contextlib.suppress(Conflict, Denied):  # another answer has begun, or the account is closed
+            lethe.send(conversation.draft_channel, end, from_uid=conversation.user, **options)
 
 
 def store(conversation: Conversation, draft: Draft, ending: str | None) -> None:
@@ -92,18 +103,21 @@ def store(conversation: Conversation, draft: Draft, ending: str | None) -> None:
 def ask(conversation: Conversation, key: str, text: str, parent: str | None) -> None:
     """Stores a question after `parent`, by default in the current branch, and begins its answer.
 
-    key: the id of the question. A second call with the same key does nothing.
+    key: the id of the question. A second call with the same key does only what the first one has left undone.
     """
     with claim(conversation, f"{key}-answer", key) as (tree, draft):
-        if not draft:
-            return
-        question = {"role": "user", "text": text, "parent": tree.current if parent is None else parent}
-        turns = [*tree.branch(question["parent"]), question]
-        if tree.title or tree.turns:
-            conversation.append(question, key)
+        if key in tree.turns:
+            turns = tree.branch(key)
         else:
-            conversation.begin(key, question)
-        Writer(conversation, draft, turns).start()
+            question = {"role": "user", "text": text, "parent": tree.current if parent is None else parent}
+            turns = [*tree.branch(question["parent"]), question]
+            if tree.title:
+                conversation.append(question, key)
+            else:
+                conversation.begin(key, question)
+
+        if draft:
+            Writer(conversation, draft, turns).start()
 
 
 def regenerate(conversation: Conversation, key: str, question: str | None) -> None:
@@ -127,12 +141,12 @@ def claim(conversation: Conversation, answer: str, question: str):
         if answer in tree.turns or (other and other.answer == answer):
             yield tree, None
             return
-        if other and not other.is_abandoned:
+        if other and not is_abandoned(conversation):
             raise Refused(409, "Another answer is being written. Wait for it, or stop it.")
         if other and other.question in tree.turns:
             stop(conversation, "interrupted")
             continue
-        draft = Draft(answer, question, [], last_seq, time.time())
+        draft = Draft(answer, question, [], last_seq)
         with contextlib.suppress(Conflict):  # another request was faster: look again
             add_part(conversation, draft, "", expected_last_seq=last_seq)
             break
@@ -175,7 +189,7 @@ class Writer(threading.Thread):
         try:
             self.write_parts()
             ending = self.ending  # before the last words, which the model may still be adding
-            self.draft.parts.append(self.take_words())
+            self.write(self.take_words())  # also if it is empty: a new conversation may have the name by now
             store(self.conversation, self.draft, ending)
         except (Conflict, Denied):
             pass  # the answer was stopped, the conversation deleted, or the account erased
@@ -187,6 +201,7 @@ class Writer(threading.Thread):
     def run_model(self) -> None:
         try:
             length = 0
+            decoder = codecs.getincrementaldecoder("utf-16-le")("replace")  # a word can end in the middle of an emoji
             with contextlib.closing(model.generate(self.turns)) as words:
                 for word in words:
                     if self.is_over.is_set():
@@ -194,7 +209,7 @@ class Writer(threading.Thread):
                     length += len(word)
                     if length > ANSWER_CHARACTERS:
                         raise OverflowError("the answer is too long")
-                    self.words.put(word)
+                    self.words.put(decoder.decode(word.encode("utf-16-le", "surrogatepass")))
             self.ending = None if length else "failed"
         except Exception as error:  # its text may quote the user, and no erasure reaches a log
             status = getattr(getattr(error, "response", None), "status_code", "")
@@ -208,8 +223,11 @@ class Writer(threading.Thread):
         while not self.is_over.wait(PART_INTERVAL) and not is_exiting.is_set():
             text = self.take_words()
             if text or time.monotonic() - written_at >= HEARTBEAT:
-                add_part(self.conversation, self.draft, text, expected_last_seq=self.draft.last_seq, unless_empty=True)
+                self.write(text)
                 written_at = time.monotonic()
+
+    def write(self, text: str) -> None:
+        add_part(self.conversation, self.draft, text, expected_last_seq=self.draft.last_seq, unless_empty=True)
 
     def take_words(self) -> str:
         return "".join(self.words.get() for _ in range(self.words.qsize()))

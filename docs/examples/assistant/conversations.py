@@ -3,12 +3,15 @@
 
 The channel 2/USER/NAME has the conversation. The id of a message is its client_msg_no.
 
-    {"role": "title", "text"}                            the first message; a rename edits it
     {"role": "user" or "assistant", "text", "parent"}    a turn. Turns with the same parent begin branches
     {"role": "choice", "parent"}                         the user has switched to the branch that ends there
 
 The last turn or choice decides which branch is shown. An answer that is incomplete has an "ending": "stopped",
-"interrupted" or "failed". scripts/convert-export writes the same messages for ChatGPT.
+"interrupted" or "failed". scripts/convert-export writes the same messages for ChatGPT, after a
+{"role": "title", "text"}.
+
+The title is the beginning of the first message, until a rename adds "title" to that message. A copy of that beginning
+would outlast the delete of the message.
 
 The channel 3/USER/NAME has the draft: the parts of the answer that is growing (answers.py).
 
@@ -19,7 +22,7 @@ import os
 import ssl
 from collections.abc import Iterable
 
-from lethe import Client, Message
+from lethe import Client, Held, Message
 
 lethe = Client(
     os.environ.get("LETHE_SERVER", "localhost:5001"),
@@ -30,6 +33,8 @@ lethe = Client(
 ROOT = ""  # the parent of a first question
 TITLE_CHARACTERS = 80
 SIDEBAR_PAGE = 20
+TYPES = dict.fromkeys(("role", "text", "parent", "ending", "title", "answer", "question"), str)
+TYPES |= {"files": list, "extra": dict}
 
 
 class Refused(Exception):
@@ -38,6 +43,12 @@ class Refused(Exception):
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
         self.status = status
+
+
+def payload_of(message: Message) -> dict:
+    """Another program, such as lethectl, can send any payload. This leaves out what has not the expected type."""
+    members = message["payload"] if isinstance(message["payload"], dict) else {}
+    return {"text": ""} | {name: value for name, value in members.items() if isinstance(value, TYPES.get(name, object))}
 
 
 class Tree:
@@ -50,12 +61,11 @@ class Tree:
         # The nearest turn at or above each message. An import also has messages that are not shown, such as tool calls.
         nearest = {ROOT: ROOT}
         for message in messages:
-            key, payload = message["client_msg_no"], message["payload"]
+            key, payload = message["client_msg_no"] or message["message_id"], payload_of(message)
             if key in nearest:
                 continue
             parent = nearest.get(payload.get("parent"), self.current)
-            if payload.get("role") == "title":
-                self.title = title_of(payload["text"])
+            self.title = self.title or title_in(payload)
             if is_turn(payload):
                 self.turns[key] = turn_of(key, parent, payload)
             nearest[key] = key if key in self.turns else parent
@@ -111,6 +121,20 @@ def title_of(text: str) -> str:
     return " ".join(text.split())[:TITLE_CHARACTERS] or "Untitled"
 
 
+def title_in(first: dict) -> str:
+    """Takes the payload of the first message."""
+    return title_of(first.get("title") or first["text"])
+
+
+def clear(channel: str, dry_run: bool = False) -> None:
+    """A legal hold also refuses to clear an empty channel. That is no error, because it keeps nothing."""
+    try:
+        lethe.clear(channel, dry_run=dry_run)
+    except Held:
+        if lethe.channel(channel)["message_count"]:
+            raise
+
+
 @dataclasses.dataclass(frozen=True)
 class Conversation:
     user: str
@@ -128,13 +152,8 @@ class Conversation:
         return Tree(lethe.history(self.channel))
 
     def begin(self, key: str, question: dict) -> None:
-        """Stores the title and the first question, both or none."""
-        title = {"role": "title", "text": title_of(question["text"])}
-        messages = [
-            {"payload": title, "from_uid": self.user, "client_msg_no": f"{key}-title"},
-            {"payload": question, "from_uid": self.user, "client_msg_no": key},
-        ]
-        lethe.batch(self.channel, messages)
+        """Stores the first question."""
+        lethe.send(self.channel, question, from_uid=self.user, client_msg_no=key)
 
     def append(self, payload: dict, key: str | None = None) -> None:
         """Stores a message once. Raises Conflict if the conversation was deleted, so that nothing late revives it."""
@@ -145,17 +164,24 @@ class Conversation:
 
     def rename(self, text: str) -> str:
         first = next(lethe.history(self.channel, after_seq=0, limit=1), None)
-        if not first or first["payload"].get("role") != "title":
+        if not first:
             raise Refused(404, "This conversation no longer exists.")
-        title = first["payload"] | {"text": title_of(text)}
-        lethe.edit(self.channel, first["message_seq"], title, expected_version=first["version"])
-        return title["text"]
+        if not isinstance(first["payload"], dict):
+            raise Refused(409, "This conversation cannot be renamed.")
+
+        member = "text" if first["payload"].get("role") == "title" else "title"
+        payload = first["payload"] | {member: title_of(text)}
+        lethe.edit(self.channel, first["message_seq"], payload, expected_version=first["version"])
+        return payload[member]
 
     def delete(self) -> None:
-        for channel in (self.channel, self.draft_channel):
-            lethe.clear(channel)  # also if it seems empty, so that no undo of a wrong delete brings it back
+        """The turns go last. So after any error the user still sees the conversation, and can delete it again."""
+        clear(self.channel, dry_run=True)  # a hold of the turns must not cost the answer that is growing
+
+        for channel in (self.draft_channel, self.channel):
+            clear(channel)  # also if it seems empty, so that no undo of a wrong delete brings it back
             while lethe.channel(channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
-                lethe.clear(channel)
+                clear(channel)
 
 
 def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
@@ -166,7 +192,7 @@ def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
     entries = [
         {
             "id": one["channel_id"].removeprefix(prefix),
-            "title": title_of(one["first_message"]["payload"].get("text", "")),  # retention may have removed the title
+            "title": title_in(payload_of(one["first_message"])),
             "time": one["last_timestamp"],
         }
         for one in page["channels"]

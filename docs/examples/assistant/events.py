@@ -10,29 +10,36 @@ draft             the new parts of that answer; all of them if its id is new
 import contextlib
 from collections.abc import Iterator
 
+import accounts
 import answers
 from conversations import Conversation, Tree, lethe
 
 from lethe import Denied, messages_of
 
-QUIET_SECONDS = 5  # between two looks at the lease of a draft, and at the connection of the browser
+QUIET_SECONDS = 5  # between two looks at the account, at the lease of a draft, and at the connection of the browser
 
 
 def follow(conversation: Conversation) -> Iterator[dict | None]:
     """Yields events until it is closed, and None when there is nothing to send."""
     cache: dict = {}
-    page, tree = Page(), None
+    page, tree, is_closed = Page(), None, False
     with lethe.watch(cache, [conversation.channel, conversation.draft_channel], heartbeat=QUIET_SECONDS) as changes:
         for changed in changes:
+            must_look = tree is None or not changed
+            if must_look:
+                is_closed = accounts.is_closed(conversation.user)
+
             if tree is None or conversation.channel in changed:
                 tree = Tree(messages_of(cache[conversation.channel]))
             draft = answers.draft_of(messages_of(cache[conversation.draft_channel]), tree)
-            if draft and draft.question not in tree.turns:
+            if draft and (is_closed or draft.question not in tree.turns):
                 draft = None  # its question is on the way, or was deleted
-            if draft and draft.is_abandoned:
-                with contextlib.suppress(Denied):  # the account was deleted, and a legal hold keeps the draft
+            if draft and must_look and answers.is_abandoned(conversation):
+                with contextlib.suppress(Denied):  # the account has just been closed
                     answers.stop(conversation, "interrupted")
-            yield page.update(tree, draft)
+                draft = None
+
+            yield page.update(Tree([]) if is_closed else tree, draft)
 
 
 class Page:

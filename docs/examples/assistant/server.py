@@ -55,6 +55,9 @@ def login_headers(request: Request, user: str | None) -> dict[str, str]:
 
 
 def get_titles(request: Request, user: str) -> Reply:
+    if accounts.is_closed(user):
+        return json_reply([])
+
     entries, cursor = conversations.recent(user, request.query.get("cursor"))
     return json_reply(entries, headers={"Next-Cursor": cursor} if cursor else {})
 
@@ -184,7 +187,7 @@ def refusal_of(error: LetheError) -> Refused:
         return Refused(403, "This account was deleted.")
     if isinstance(error, Conflict):
         return Refused(409, "The conversation was changed or deleted meanwhile.")
-    if isinstance(error, NotFound):
+    if isinstance(error, NotFound) and error.code != "http_error":  # a proxy cannot know that
         return Refused(404, "This no longer exists.")
     log.error("Lethe has failed or refused a request: %s", error)
     if isinstance(error, Invalid):

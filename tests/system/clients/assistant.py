@@ -46,6 +46,8 @@ from tests.lib.programs import CLIENT_PYTHON as PYTHON
 from tests.lib.search import find, read_files
 from tests.system.ui.run import Browser, shows, soon
 
+from .drivers import Handler, serving
+
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "assistant")
 END, FAIL = "[DONE]", "[FAIL]"
 ACCOUNT = "return fetch('account').then((reply) => reply.json()).then((account) => account.id)"
@@ -85,11 +87,13 @@ class Site:
         self.port = free_port()
         self.start(self.port)
 
-    def start(self, port):
+    def start(self, port, preamble="", servers=None):
+        """preamble: a line of Python that runs before the server."""
+        program = f"import sys; sys.path.insert(0, {EXAMPLE!r})\n{preamble}\nimport server; server.main()"
         process = self.stack.enter_context(
             background(
-                [PYTHON, os.path.join(EXAMPLE, "server.py")],
-                LETHE_SERVER=self.nodes.servers(),
+                [PYTHON, "-c", program],
+                LETHE_SERVER=servers or self.nodes.servers(),
                 PORT=str(port),
                 MODEL_URL=f"http://127.0.0.1:{self.model.server_port}",
                 no_proxy="*",
@@ -132,6 +136,24 @@ class User:
     def ask(self, method, path, text="", expect=200, port=None):
         return ask(port or self.site.port, method, path, text.encode(), self.headers, expect)
 
+    def titles(self):
+        return [one["title"] for one in self.ask("GET", "/titles").json]
+
+    def path(self, channel_type=2, name="talk"):
+        return f"/v1/channels/{channel_type}/{self.id}%2F{name}"
+
+    def hold(self, channel_type):
+        body = {"channel_prefix": f"{self.id}/", "channel_type": channel_type, "reason": "a test"}
+        self.site.node.ask("PUT", f"/v1/admin/holds/{self.id}-{channel_type}", body, expect=200)
+
+    def talk(self):
+        """Begins the conversation "talk", and returns its page."""
+        page = Page(self)
+        self.ask("POST", "/ask/talk", "one")
+        self.site.say("1", END)
+        page.shows("one", "1")
+        return page
+
     def erase(self):
         begun = self.ask("DELETE", "/account").json
         job, self.proof = begun["job_id"], "/proof/{job_id}?salt={salt}".format(**begun)
@@ -143,8 +165,8 @@ class User:
 class Page:
     """Follows the events of a conversation, as the page does."""
 
-    def __init__(self, user, name="talk"):
-        connection = http.client.HTTPConnection("127.0.0.1", user.site.port, timeout=PATIENCE)
+    def __init__(self, user, name="talk", port=None):
+        connection = http.client.HTTPConnection("127.0.0.1", port or user.site.port, timeout=PATIENCE)
         connection.request("GET", f"/events/{name}", headers=user.headers)
         self.events = user.site.stack.enter_context(connection.getresponse())
         self.turns, self.draft, self.bytes, self.last = {}, "", 0, {}
@@ -283,15 +305,15 @@ def test_a_sidebar_of_many(site):
     def first_page():
         before = requests()
         reply = user.ask("GET", "/titles")
-        equal(requests() - before, 1)
+        equal(requests() - before, 2)  # the first asks whether the account is closed
         return reply
 
-    first = retry(first_page, PATIENCE, "one request, once the answers of other tests have ended")
+    first = retry(first_page, PATIENCE, "two requests, once the answers of other tests have ended")
     check(len(first.body) < 3000, len(first.body))
     second = user.ask("GET", f"/titles?cursor={first.headers['Next-Cursor']}")
     equal([int(one["id"]) for one in first.json + second.json], list(range(999, 959, -1)))
     User(site).ask("GET", f"/titles?cursor={first.headers['Next-Cursor']}", expect=400)
-    return f"20 of 1,000 conversations: 1 request, {len(first.body)} bytes"
+    return f"20 of 1,000 conversations: 2 requests, {len(first.body)} bytes"
 
 
 def chatgpt(name, title, when, current, messages):
@@ -354,10 +376,123 @@ def test_a_legal_hold(site):
         page.shows("one", "1[stopped]", "two", "2")
     user.ask("DELETE", "/conversation/held", expect=423)
     report = user.erase()
-    check(report["state"] == "held" and report["deleted"] == 5 and report["held"] >= 5, report)
+    check(report["state"] == "held" and report["deleted"] == 4 and report["held"] >= 4, report)
     user.ask("GET", user.proof, expect=423)
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
     user.ask("POST", "/ask/other", "three", expect=403)
+    equal((user.titles(), Page(user, "held").turns), ([], {}), "a closed account is shown")
+
+
+def test_a_hold_of_one_channel_of_a_conversation(site):
+    """A delete that is refused changes nothing, and one that has nothing to keep is not refused."""
+    user = User(site)
+    page = user.talk()
+    user.hold(channel_type=2)
+    user.ask("POST", "/ask/talk", "two")
+    call = site.say("2")
+    page.grows_to("2")
+    user.ask("DELETE", "/conversation/talk", expect=423)
+    call.put(END)
+    page.shows("one", "1", "two", "2")
+
+    wait_until(lambda: not site.node.ask("GET", user.path(3)).json["message_count"], PATIENCE, "an empty draft")
+    site.node.ask("DELETE", f"/v1/admin/holds/{user.id}-2?reason=over", expect=200)
+    user.hold(channel_type=3)
+    user.ask("DELETE", "/conversation/talk")
+    equal(user.titles(), [])
+
+    user.talk()
+    user.ask("DELETE", "/conversation/talk", expect=423)
+    equal(user.titles(), ["one"])
+
+
+def test_parts_that_a_hold_keeps_are_no_answer(site):
+    user = User(site)
+    user.hold(channel_type=3)
+    user.ask("POST", "/ask/talk?parent=none", "refused", expect=404)
+    user.talk()
+
+    last_seq = site.node.ask("GET", user.path()).json["last_seq"]
+    site.node.ask("DELETE", f"{user.path()}/messages/{last_seq}", expect=200)
+    wait_until(lambda: not Page(user).last["answering"], 10, "the deleted answer is not shown as a draft")
+
+
+def test_a_repeated_question_is_stored(site):
+    """Lethe went down after the first attempt had begun its draft, so that attempt could not remove it."""
+    user = User(site)
+    part = {"answer": "a-answer", "question": "a", "text": ""}
+    site.node.ask("POST", f"{user.path(3)}/messages", {"from_uid": user.id, "payload": part}, expect=201)
+    user.ask("POST", "/ask/talk?key=a", "one")
+    equal([turn["text"] for turn in Page(user).turns.values()], ["one"])
+
+
+def test_a_new_conversation_inherits_no_answer(site):
+    user, port = User(site), free_port()
+    process = site.start(port, "import answers; answers.HEARTBEAT = 3600")
+    user.ask("POST", "/ask/talk", "old", port=port)
+    call = site.say("secret")
+    Page(user).grows_to("secret")
+    user.ask("DELETE", "/conversation/talk")
+    user.talk()
+
+    call.put(END)
+    process.terminate()  # it waits for its answers
+    process.wait(PATIENCE)
+    equal(Page(user).branch(), ["one", "1"])
+
+
+def test_a_fast_clock_cuts_off_no_answer(site):
+    user, port = User(site), free_port()
+    process = site.start(port, "import time; time.time = lambda real=time.time: real() + 3600")
+    user.ask("POST", "/ask/talk", "one")
+    call = site.say("1")
+    page = Page(user, port=port)
+    user.ask("POST", "/ask/talk", "two", expect=409, port=port)
+    call.put(END)
+    page.shows("one", "1")
+    process.kill()
+
+
+def test_the_404_of_a_proxy_is_no_answer(site):
+    class Proxy(Handler):
+        def do_GET(self):
+            self.reply(404, b"<html>", {})
+
+    port = free_port()
+    with serving(Proxy) as proxy:
+        process = site.start(port, servers=f"127.0.0.1:{proxy}")
+        User(site).ask("GET", "/erasure/delete-0123456789abcdef", expect=502, port=port)
+        process.kill()
+
+
+def test_the_title_goes_with_its_question(site):
+    user = User(site)
+    user.talk()
+    messages = site.node.ask("GET", f"{user.path()}/messages").json["messages"]
+    (seq,) = (one["message_seq"] for one in messages if one["payload"]["role"] == "user")
+    site.node.ask("DELETE", f"{user.path()}/messages/{seq}", expect=200)
+    equal((user.titles(), Page(user).last["title"]), (["1"], "1"))
+    check('"one"' not in user.ask("GET", "/export").body.decode(), "a copy of the question")
+
+    user.ask("POST", "/rename/talk", "Another")
+    equal((user.titles(), Page(user).branch()), (["Another"], ["1"]))
+
+
+def test_odd_payloads_stop_nothing(site):
+    user = User(site)
+    odd = ["text", None, [1], {"role": "user"}, {"role": "user", "text": 1, "parent": [], "extra": 1}, {"answer": []}]
+    messages = [{"payload": payload, "payload_encoding": "json"} for payload in odd]
+    messages.append({"payload": "/wA=", "payload_encoding": "base64"})
+    body = {"messages": [one | {"from_uid": user.id, "client_msg_no": str(at)} for at, one in enumerate(messages)]}
+    for channel_type in (2, 3):
+        equal(site.node.ask("POST", f"{user.path(channel_type)}/messages:batch", body).json["failed"], 0)
+    equal(user.titles(), ["Untitled"])
+    check("/wA=" in [one["content"] for one in user.ask("GET", "/export").json["messages"]], "bytes in the export")
+
+    page = Page(user)
+    user.ask("POST", "/ask/talk", "one")
+    site.say("half \ud83d", "\ude00 and \ud83d", " alone", END)
+    page.shows("one", "half \U0001f600 and \ufffd alone")
 
 
 def test_a_conversation_that_is_empty_already_is_deleted_too(site):
@@ -463,7 +598,7 @@ def test_messages_that_are_not_turns(site):
         expect=201,
     )
     equal(Page(user).branch(), ["one", "1"])
-    site.node.ask("DELETE", path + "?start_seq=1&end_seq=3", expect=200)
+    site.node.ask("DELETE", path + "?start_seq=1&end_seq=2", expect=200)
     equal([one["title"] for one in user.ask("GET", "/titles").json], ["Untitled"])
 
 
@@ -624,10 +759,15 @@ def test_in_a_browser(site):
         click("#rename-dialog .primary")
         shows(browser, "#titles [aria-current]", "Dinner with lentils")
         browser.shot("assistant")
+        kept = "return [document.title, ...[...document.querySelectorAll('[name=text]')].map((field) => field.value)]"
+        equal(browser.run(kept), ["Assistant", "", ""], "texts that no delete reaches")
 
         counts("#titles a", 20)
         click("#more")
         counts("#titles a", 26)
+        site.node.ask("DELETE", f"/v1/channels/2/{owner}%2Fc24", expect=200)  # as from another device
+        browser.run("document.onvisibilitychange()")
+        counts("#titles a", 25)
         browser.resize(390, 760)
         browser.call(
             "POST",
@@ -653,7 +793,7 @@ def test_in_a_browser(site):
         shows(browser, "#account-dialog", owner)
         browser.shot("assistant-account")
         exported = browser.run("return fetch(document.querySelector('#export').href).then((reply) => reply.json())")
-        equal(len({one["conversation"] for one in exported["messages"]}), 26)
+        equal(len({one["conversation"] for one in exported["messages"]}), 25)
         click("#erase")
         click("#erase-dialog .danger")
         shows(browser, "#result", owner)
@@ -686,6 +826,13 @@ def test_in_a_browser(site):
         shows(browser, "#result", "not all is erased", "deleted 2 items", "keep 2 items")
         browser.shot("assistant-held")
         equal(browser.complaints(), [])
+
+        # Lethe does not know the job, as while the server is connected to an empty cluster.
+        lost = json.dumps({"account": new_owner, "job_id": "delete-0123456789abcdef", "salt": "0" * 32})
+        browser.run("localStorage.erasure = arguments[0]", lost)
+        browser.call("POST", "/refresh", {})
+        shows(browser, "#result", "cannot find", "again")
+        equal(browser.run("return localStorage.erasure"), lost)
 
 
 if __name__ == "__main__":

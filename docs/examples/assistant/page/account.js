@@ -31,6 +31,8 @@ function describe({ state, deleted, held }) {
         `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} ` +
         "for now, so there is no certificate yet. To ask about this, give us the id of your account.",
       ];
+    case "unknown":
+      return ["We cannot find your erasure", "We may have removed its record, or restored a backup. Erase again."];
     default:
       return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];
   }
@@ -38,13 +40,14 @@ function describe({ state, deleted, held }) {
 
 function show(report) {
   const isRunning = report.state === "running";
+  const mustRepeat = ["failed", "unknown"].includes(report.state);
   [$("result-title").textContent, $("result-text").textContent] = describe(report);
   $("progress").hidden = !isRunning;
   if (report.progress > 0) $("progress").value = report.progress;
   else $("progress").removeAttribute("value");
   $("proof").hidden = report.state !== "erased";
-  $("erase-again").hidden = report.state !== "failed";
-  $("done").hidden = isRunning || report.state === "failed";
+  $("erase-again").hidden = !mustRepeat;
+  $("done").hidden = isRunning || mustRepeat;
   if (!$("result").open) $("result").showModal();
   return isRunning;
 }
@@ -53,6 +56,8 @@ function show(report) {
 export async function followErasure() {
   if (!localStorage.erasure) return;
   const { account, job_id, salt } = JSON.parse(localStorage.erasure);
+  if (account !== (await json("GET", "account")).id) return; // it belongs to another login
+
   $("result-account").textContent = account;
   $("proof-file").href = `proof/${job_id}?salt=${salt}`;
   let isRunning = show({ state: "running", progress: 0, deleted: 0 });
@@ -60,19 +65,13 @@ export async function followErasure() {
     try {
       isRunning = show(await json("GET", `erasure/${job_id}`));
     } catch (error) {
-      if (error.status === 404) return forgetErasure(error);
-      $("result-text").textContent = "The server cannot be reached. The erasure continues.";
+      // The salt stays, because nothing else has it, and the job may be found again.
+      if (error.status === 404) isRunning = show({ state: "unknown" });
+      else $("result-text").textContent = "The server cannot be reached. The erasure continues.";
     }
     if (isRunning) await sleep(500);
   }
   await sidebar.refresh();
-}
-
-/** The job is too old, or belongs to another login. */
-function forgetErasure(error) {
-  localStorage.removeItem("erasure");
-  $("result").close();
-  throw error;
 }
 
 async function erase() {

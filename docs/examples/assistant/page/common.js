@@ -83,5 +83,8 @@ export async function editIn(dialog, text) {
   field.value = text;
   const answer = confirmIn(dialog);
   field.select();
-  return (await answer) ? field.value : null;
+
+  const edited = (await answer) ? field.value : null;
+  field.value = ""; // no delete would reach it
+  return edited;
 }

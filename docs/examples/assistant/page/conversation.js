@@ -58,6 +58,7 @@ function apply({ title, current, answering, turns, removed, draft }, isFirst) {
   const isAtEnd = scrollHeight - scrollTop - clientHeight < 80;
   const isSameAnswer = answering?.id === state.answering?.id;
   const isSameTree = !turns.length && !removed.length && current === state.current && title === state.title;
+  if (!isFirst && title !== state.title) sidebar.update();
 
   for (const turn of turns) state.turns.set(turn.id, turn);
   for (const id of removed) state.turns.delete(id);
@@ -80,14 +81,12 @@ function branch() {
 function render() {
   const turns = branch();
   const isAnswering = state.answering !== null;
-  document.title = state.title || "Assistant";
-  $("title").textContent = state.title;
+  $("title").textContent = state.title; // not document.title, which the browser keeps in its history
   $("rename").hidden = $("remove").hidden = !state.title && !turns.length;
   $("welcome").hidden = turns.length > 0;
   fill($("turns"), turns.map(turnElement));
   $("draft").hidden = $("stop").hidden = !isAnswering;
   $("ask").hidden = isAnswering;
-  if (state.title) sidebar.setTitle(name, state.title);
 }
 
 function turnElement(turn) {

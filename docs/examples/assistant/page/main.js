@@ -14,9 +14,14 @@ function navigate() {
 window.onhashchange = navigate;
 
 // Over HTTP/1.1 a browser has six connections to a server, so hidden tabs give theirs back.
-document.onvisibilitychange = () => (document.hidden ? conversation.disconnect() : conversation.connect());
+document.onvisibilitychange = () => {
+  if (document.hidden) return conversation.disconnect();
+  conversation.connect();
+  sidebar.update();
+};
 
 navigate();
 if (document.hidden) conversation.disconnect();
 action(sidebar.refresh)();
+sidebar.keepUpToDate();
 action(followErasure)();

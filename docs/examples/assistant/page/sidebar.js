@@ -1,33 +1,53 @@
 // SPDX-License-Identifier: Apache-2.0
 // The list of conversations, the latest first, one page at a time.
-import { $, action, call, fill, make } from "./common.js";
+import { $, action, call, fill, make, sleep } from "./common.js";
+
+/** Another tab or device can delete a conversation, so the list is read again after this time. */
+const UPDATE_PAUSE = 10_000;
 
 let entries = []; // {id, title, time}
-let cursor = null; // of the next page
+let pagesCount = 1;
 let selected = null;
 let requests = 0;
 
-async function load(query, kept) {
+/** Reads all pages that are shown. */
+async function load() {
   const number = ++requests;
-  const reply = await call("GET", "titles", query);
-  const page = await reply.json();
-  if (number !== requests) return; // a later request has the newer list
-  entries = [...kept, ...page];
-  cursor = reply.headers.get("Next-Cursor");
+  const found = [];
+  let cursor = null;
+  for (let page = 0; page < pagesCount && (page === 0 || cursor); page++) {
+    const reply = await call("GET", "titles", cursor ? { cursor } : {});
+    found.push(...(await reply.json()));
+    cursor = reply.headers.get("Next-Cursor");
+    if (number !== requests) return; // a later request has the newer list
+  }
+
+  $("more").hidden = !cursor;
+  if (JSON.stringify(found) === JSON.stringify(entries)) return; // a new list would take the focus away
+  entries = found;
   render();
-  if (!kept.length) $("titles").parentElement.scrollTop = 0;
 }
 
-export const refresh = () => load({}, []);
+/** Returns to the first page. */
+export async function refresh() {
+  pagesCount = 1;
+  await load();
+  $("titles").parentElement.scrollTop = 0;
+}
+
+/** The user has not asked for this, and the open conversation already shows if the server cannot be reached. */
+export const update = () => load().catch(console.warn);
+
+export async function keepUpToDate() {
+  while (true) {
+    await sleep(UPDATE_PAUSE);
+    if (!document.hidden) await update();
+  }
+}
 
 export function select(id) {
   selected = id;
   document.body.classList.remove("menu-open");
-  render();
-}
-
-export function setTitle(id, title) {
-  entries = entries.map((entry) => (entry.id === id ? { ...entry, title } : entry));
   render();
 }
 
@@ -48,9 +68,11 @@ function render() {
     elements.push(make("a", { href: `#${encodeURIComponent(id)}`, title, ariaCurrent }, title));
   }
   fill($("titles"), elements);
-  $("more").hidden = !cursor;
 }
 
-$("more").onclick = action(() => load({ cursor }, entries));
+$("more").onclick = action(() => {
+  pagesCount++;
+  return load();
+});
 $("menu").onclick = () => document.body.classList.add("menu-open");
 $("shade").onclick = $("titles").onclick = () => document.body.classList.remove("menu-open");
