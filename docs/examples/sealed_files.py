@@ -12,8 +12,10 @@ import ssl
 import subprocess
 import sys
 
-from lethe import Client, LetheError
-from lethe.files import DAY, channel_of_object, open_file, seal_file, sweep_files
+from lethe import Client, Incomplete, LetheError
+from lethe.files import GRACE, channel_of_object, open_file, seal_file, sweep_files
+
+NOT_FOUND = (3, 4)  # exit codes of rclone
 
 
 class Bucket:
@@ -24,16 +26,27 @@ class Bucket:
 
     def rclone(self, command, name, *flags, data=b""):
         words = ["rclone", command, f"{self.remote}/{name}", "--quiet", *flags]
-        return subprocess.run(words, input=data, stdout=subprocess.PIPE, check=True).stdout
+        done = subprocess.run(words, input=data, capture_output=True)
+        if done.returncode != 0:
+            kind = FileNotFoundError if done.returncode in NOT_FOUND else OSError
+            raise kind(f"rclone {command}: {done.stderr.decode(errors='replace').strip()}")
+        return done.stdout
 
     def put(self, name, data):
         self.rclone("rcat", name, data=data)
 
     def get(self, name):
-        return self.rclone("cat", name)
+        try:
+            return self.rclone("cat", name, "--retries=1") or None  # in S3, a missing object is an empty folder
+        except FileNotFoundError:
+            return None
 
     def remove(self, name):
         self.rclone("deletefile", name)
+
+    def remove_empty_folders(self):
+        """They have the names of channels."""
+        self.rclone("rmdirs", "", "--leave-root")
 
     def objects(self):
         for entry in json.loads(self.rclone("lsjson", "", "--recursive", "--files-only", "--use-server-modtime")):
@@ -52,15 +65,28 @@ def send(lethe, bucket, arguments):
 def read(lethe, bucket, arguments):
     payload = lethe.message(arguments.channel, arguments.seq)["payload"]
     file = payload.get("file") if isinstance(payload, dict) else None
-    # The sender has written the name, so it could be any path.
-    if not isinstance(file, dict) or channel_of_object(str(file.get("object"))) != arguments.channel:
+    # The sender has written the name, so it could be any path. After an undo it is that of another channel, which is
+    # safe: only what the key of this message opens is printed.
+    if not isinstance(file, dict) or not channel_of_object(str(file.get("object"))):
         sys.exit("the message has no file")
-    sys.stdout.buffer.write(open_file(file, bucket.get(file["object"])))
+
+    sealed = bucket.get(file["object"]) or sys.exit("the store does not have the file")
+    sys.stdout.buffer.write(open_file(file, sealed))
 
 
 def sweep(lethe, bucket, arguments):
-    for name in sweep_files(lethe, bucket, grace=arguments.grace, dry_run=arguments.dry_run):
+    options, failures = {"prefix": arguments.prefix, "grace": arguments.grace, "dry_run": arguments.dry_run}, {}
+    try:
+        removed = sweep_files(lethe, bucket, **options)
+    except Incomplete as error:
+        removed, failures = error.problem["removed"], error.problem["failures"]
+
+    for name in removed:
         print("would remove" if arguments.dry_run else "removed", name)
+    if not arguments.dry_run:
+        bucket.remove_empty_folders()
+    if failures:
+        sys.exit("\n".join(f"{name} was not swept: {cause}" for name, cause in failures.items()))
 
 
 def parse_arguments():
@@ -80,7 +106,8 @@ def parse_arguments():
 
     command = commands.add_parser("sweep", help="remove the objects whose message is gone")
     command.set_defaults(run=sweep)
-    command.add_argument("--grace", type=float, default=DAY, help="keep objects that are younger, in seconds")
+    command.add_argument("--prefix", help="only these channels, such as 2/room-")
+    command.add_argument("--grace", type=float, default=GRACE, help="how long an orphan stays, in seconds")
     command.add_argument("--dry-run", action="store_true")
     return parser.parse_args()
 
@@ -93,7 +120,7 @@ def main():
         authority = ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT"))
         with Client(servers, token=token, verify=authority) as lethe:
             arguments.run(lethe, bucket, arguments)
-    except (LetheError, OSError, subprocess.CalledProcessError) as error:
+    except (LetheError, OSError) as error:
         sys.exit(str(error))
 
 

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sealed files: both clients share the format, sweep alike, and an erasure leaves no key of a file."""
 import base64
+import concurrent.futures
 import contextlib
 import json
 import os
 import re
 import secrets
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -15,6 +17,7 @@ import urllib.parse
 from tests.lib import (
     BUILD,
     LETHECTL,
+    LETHED,
     ROOT,
     STEADY,
     Daemon,
@@ -29,11 +32,12 @@ from tests.lib import (
     retry,
     run,
     tests_in,
+    wait_job,
 )
 from tests.lib.programs import CLIENT_PYTHON
 from tests.lib.search import find, read_files
 
-from .drivers import need
+from .drivers import Handler, need, serving
 
 HERE = os.path.dirname(__file__)
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "sealed_files.py")
@@ -44,6 +48,9 @@ PROGRAMS = {
 }
 ODD_CHANNEL = "255/../A b_%/\u00e9\U0001f600"
 DAY = 86400
+NOW = time.time()
+SHORT = 3 * DAY  # a grace that ends on the fourth day after the one on which an orphan is found
+DRIVERS = {}  # the running PROGRAMS
 # Made from the description of the format, without a client. Later versions must open it.
 SAMPLE = {
     "file": {"key": "00" * 32},
@@ -61,16 +68,79 @@ def node_and_clients():
     need_python()
     need("node", "esbuild")
     run(["esbuild", "api/clients/typescript/src/index.ts", "--bundle", "--format=esm", f"--outfile={BUNDLE}"], cwd=ROOT)
-    with Daemon("--cluster-slot-count=1") as node:
+    with Daemon("--cluster-slot-count=1") as node, contextlib.ExitStack() as stack:
+        for language, words in PROGRAMS.items():
+            driver = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            DRIVERS[language] = stack.enter_context(driver)
+            stack.callback(driver.kill)
         yield node
 
 
 def call(language, *calls):
     """Returns the result of each call, or {"error": code}. Bytes are in hex."""
-    with tempfile.NamedTemporaryFile("w") as file:
-        json.dump(calls, file)
-        file.flush()
-        return json.loads(run([*PROGRAMS[language], file.name])[1])
+    print(json.dumps(calls), file=DRIVERS[language].stdin, flush=True)
+    return json.loads(DRIVERS[language].stdout.readline())
+
+
+class Bucket:
+    """An object store. Both clients sweep it, and must have the same result and the same effect.
+
+    objects: when each was stored. ledgers: their texts. locked: the objects that cannot be removed."""
+
+    def __init__(self, node):
+        self.node, self.prefix = node, f"2/{secrets.token_hex(4)}-"
+        self.objects, self.ledgers, self.locked = {}, {}, []
+
+    def add(self, room):
+        name = call("Python", ["seal", self.prefix + room, ""])[0]["file"]["object"]
+        self.objects[name] = NOW - 1000 * DAY
+        return name
+
+    def send(self, room, name=None, node=None, **members):
+        """Returns the object, by default a new one, and the path of the message that names it."""
+        name, path = name or self.add(room), f"/v1/channels/{self.prefix}{room}/messages"
+        sent = (node or self.node).ask("POST", path, {"payload": name, **members}, expect=201).json
+        return name, f"{path}/{sent['message_seq']}"
+
+    def orphan(self, room):
+        name, path = self.send(room)
+        self.node.ask("DELETE", path, expect=200)
+        return name
+
+    def sweep(self, day, server=None, token=None, **options):
+        """day: by the clock of the sweeper, from today."""
+        state = {"objects": self.objects, "ledgers": self.ledgers, "locked": self.locked}
+        request = ["sweep", server or self.node.address, token, NOW + day * DAY, state, options]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            outcomes = list(pool.map(lambda language: call(language, request)[0], PROGRAMS))
+        for outcome in outcomes:
+            ledgers = outcome["bucket"]["ledgers"]
+            ledgers.update({name: json.dumps(json.loads(text)) for name, text in ledgers.items()})
+        equal(*outcomes, "the two clients")
+
+        self.objects, self.ledgers = outcomes[0]["bucket"]["objects"], outcomes[0]["bucket"]["ledgers"]
+        return outcomes[0]["result"]
+
+    def sweeps(self, days, **options):
+        """Returns the results that are not empty, by day."""
+        return {day: result for day in days if (result := self.sweep(day, **options))}
+
+
+@contextlib.contextmanager
+def proxy(node, change):
+    """Yields its address. change(path, reply) returns the body of a reply, or None for a failure."""
+
+    class Proxy(Handler):
+        def do_GET(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0))) or None
+            reply = node.ask(self.command, self.path, body)
+            changed = change(self.path, reply)
+            self.reply(reply.status if changed else 503, changed or b"", {"Content-Type": reply.type})
+
+        do_POST = do_GET
+
+    with serving(Proxy) as port:
+        yield f"127.0.0.1:{port}"
 
 
 def test_each_client_opens_the_files_of_both(_node):
@@ -99,9 +169,18 @@ def test_each_client_opens_the_files_of_both(_node):
         equal(results[len(made) + 1 :], [{"error": "bad_file"}] * len(bad), language)
 
 
+def test_each_channel_has_a_name_that_fits_a_store(_node):
+    ids = ["a" * 128, "a" * 129, "\u4e2d" * 29, "\u4e2d" * 85, "/" * 255]
+    for maker, reader in zip(PROGRAMS, reversed(PROGRAMS)):
+        names = [one["file"]["object"] for one in call(maker, *(["seal", f"255/{one}", ""] for one in ids))]
+        check(all(len(name) <= 1024 and max(map(len, name.split("/"))) <= 255 for name in names), names)
+        equal(call(reader, *(["channel_of", name] for name in names)), [f"255/{one}" for one in ids])
+        equal(call(maker, ["seal", "2/" + "a" * 256, ""]), [{"error": "bad_channel"}])
+
+
 def test_a_sweep_removes_only_objects_without_a_message(node):
-    kept = ["in JSON", "in text", "in bytes", "late in the channel", "added by an edit"]
-    gone = ["deleted", "edited away", "never sent", "named in another channel"]
+    kept = ["in JSON", "in text", "in bytes", "late in the channel", "added by an edit", "named in another channel"]
+    gone = ["deleted", "edited away", "never sent"]
     made = call("Python", *(["seal", ODD_CHANNEL, ""] for _ in (*kept, *gone, "young")))
     files = dict(zip((*kept, *gone, "young"), (one["file"] for one in made)))
     path = "/v1/channels/255/" + urllib.parse.quote(ODD_CHANNEL[4:], safe="") + "/messages"
@@ -122,7 +201,7 @@ def test_a_sweep_removes_only_objects_without_a_message(node):
     node.ask("POST", path + ":batch", {"messages": [{"payload": None, "payload_encoding": "json"}] * 200})
     send(files["late in the channel"])
 
-    old, file_id = time.time() - DAY - 600, "sealed-" + "0" * 32
+    old, file_id = NOW - DAY, "sealed-" + "0" * 32
     strangers = [
         "logo.png",
         "2/other/" + "0" * 32,
@@ -133,20 +212,149 @@ def test_a_sweep_removes_only_objects_without_a_message(node):
         f"2/_ff/{file_id}",
         f"2/_2e_2e/{file_id}",
         f"2/a/{file_id}\n",
+        f"2/oth/er/{file_id}",
     ]
-    objects = {name: old for name in (*strangers, *(file["object"] for file in files.values()))}
-    objects[files["young"]["object"]] = time.time() - DAY + 600
-    orphans = [files[what]["object"] for what in gone]
-    for language in PROGRAMS:
-        dry, real, unreachable = call(
-            language,
-            ["sweep", node.address, objects, True],
-            ["sweep", node.address, objects, False],
-            ["sweep", f"127.0.0.1:{free_port()}", objects, False],
+    bucket, orphans = Bucket(node), [files[what]["object"] for what in gone]
+    bucket.objects = {name: old for name in (*strangers, *(file["object"] for file in files.values()))}
+    bucket.objects[files["young"]["object"]] = NOW + 600
+    before = dict(bucket.objects)
+
+    equal(bucket.sweep(0, f"127.0.0.1:{free_port()}", grace=0), {"error": "no_reply"})
+    equal(bucket.sweep(0, grace=0, dry_run=True), orphans)
+    equal((bucket.objects, bucket.ledgers), (before, {}), "after a dry run")
+    equal(bucket.sweep(0, grace=0), orphans)
+    equal(set(bucket.objects), set(before) - set(orphans))
+
+
+def test_an_orphan_outlasts_the_backups_and_then_goes(node):
+    bucket = Bucket(node)
+    bucket.send("team")
+    orphans = [bucket.orphan("team"), bucket.send("ann", from_uid="ann")[0]]
+    erasure = {"channel_type": 2, "channel_id": bucket.prefix[2:] + "ann", "erase": True, "forget_channels": True}
+    wait_job(node, node.ask("POST", "/v1/messages:delete", erasure, expect=202).headers["Location"])
+
+    equal(bucket.sweeps(range(30)), {})
+    check(bucket.prefix[2:] not in str(bucket.ledgers), "the ledger has the name of a channel")
+    node.ask("DELETE", bucket.send("restored", orphans[0])[1], expect=200)  # an undo, which no sweep sees
+    equal(bucket.sweeps(range(30, 65)), {63: orphans})
+    equal(json.loads(bucket.ledgers["sweep.json"])["orphans"], {})
+
+
+def test_nothing_lets_an_orphan_age_early(node):
+    bucket = Bucket(node)
+    bucket.send("team")
+
+    name = bucket.orphan("team")
+    equal(bucket.sweeps([0, 0, 0, 0, 0, 60, 61, 62, 63], grace=SHORT), {63: [name]}, "repeated sweeps, and a pause")
+
+    name = bucket.orphan("team")
+    equal(bucket.sweeps([63, 9000] * 5 + [63, 64, 65, 66, 67], grace=SHORT), {67: [name]}, "a second, wrong clock")
+
+    name = bucket.orphan("team")
+    equal(bucket.sweeps(range(70, 74), grace=SHORT), {})
+    _, path = bucket.send("restored", name)
+    equal(bucket.sweep(74, grace=SHORT), [])
+    node.ask("DELETE", path, expect=200)
+    equal(bucket.sweeps(range(75, 80), grace=SHORT), {79: [name]}, "an orphan for the second time")
+
+    name = bucket.orphan("team")
+    equal(bucket.sweeps(range(80, 84), grace=SHORT), {})
+    bucket.ledgers.clear()
+    equal(bucket.sweeps(range(84, 89), grace=SHORT), {88: [name]}, "a lost ledger")
+
+
+def test_only_days_with_a_full_backup_count(node):
+    bucket, backup = Bucket(node), None
+    bucket.send("team")
+    name = bucket.orphan("team")
+
+    def with_backup(path, reply):
+        return json.dumps(reply.json | {"last_full_backup": backup}).encode() if path == "/v1/cluster" else reply.body
+
+    with proxy(node, with_backup) as server:
+        backup = {"ended_at": 1000 * NOW}
+        equal(bucket.sweeps(range(6), server=server, grace=SHORT), {}, "the backups have stopped")
+        backup = None
+        equal(bucket.sweeps(range(6, 12), server=server, grace=SHORT), {}, "the node has lost their time")
+        for day in range(12, 16):
+            backup = {"ended_at": 1000 * (NOW + day * DAY)}
+            equal(bucket.sweep(day, server, grace=SHORT), [name] if day == 15 else [])
+
+
+def test_another_cluster_sweeps_nothing(node):
+    bucket, refused = Bucket(node), {"error": "wrong_cluster"}
+    live, _ = bucket.send("team")
+    bucket.orphan("team")
+    with Daemon("--cluster-slot-count=1") as other:
+        equal(bucket.sweep(0, other.address, grace=0), refused, "an empty cluster")
+        bucket.send("team", "the same channel, without a file", other)
+        equal(bucket.sweeps(range(6), server=other.address, grace=SHORT), dict.fromkeys(range(6), refused))
+
+        # Now the other one is like a cluster from an older backup: it has some of the files.
+        equal(bucket.sweep(0, grace=SHORT), [])
+        bucket.send("team", live, other)
+        equal(bucket.sweep(1, other.address, grace=0), refused)
+    equal(len(bucket.objects), 2)
+
+
+def test_a_node_without_a_cluster_is_no_other_cluster(node):
+    bucket = Bucket(node)
+    bucket.send("team")
+
+    def unjoined(path, reply):
+        return json.dumps(reply.json | {"identity": None}).encode() if path == "/v1/cluster" else reply.body
+
+    with proxy(node, unjoined) as server:
+        equal((bucket.sweep(0, server), bucket.ledgers), ({"error": "no_leader"}, {}))
+
+
+def test_a_hold_keeps_the_orphans_of_its_channels(node):
+    bucket = Bucket(node)
+    held, free = bucket.orphan("held"), bucket.orphan("free")
+    node.ask("PUT", "/v1/admin/holds/case", {"channel_id": bucket.prefix[2:] + "held", "reason": "a case"}, expect=200)
+    equal(bucket.sweep(0, grace=0), [free])
+    node.ask("DELETE", "/v1/admin/holds/case?reason=settled", expect=200)
+    equal(bucket.sweep(0, grace=0), [held])
+
+
+def test_one_failure_does_not_stop_a_sweep(node):
+    bucket, broken = Bucket(node), "restored"
+    live, _ = bucket.send("broken")
+    locked, free, moved = (bucket.orphan("team") for _ in range(3))
+    bucket.locked.append(locked)
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(json.dumps({"payload": moved, "timestamp": int(1000 * NOW)}), file=file, flush=True)
+        run([LETHECTL, "import", file.name, "--channel", bucket.prefix + "restored"], LETHE_SERVER=node.address)
+
+    def failing(path, reply):
+        return None if ":export" in path or f"{broken}/messages" in path else reply.body
+
+    with proxy(node, failing) as server:
+        options = {"prefix": bucket.prefix, "grace": 0}
+        equal(bucket.sweep(0, server, **options)["failed"], [bucket.prefix + "restored"])
+        check(free in bucket.objects, "an imported channel that cannot be read can name any object")
+        broken = "broken"
+        equal(bucket.sweep(0, server, **options)["failed"], [bucket.prefix + "broken", locked])
+    equal(list(bucket.objects), [live, locked, moved])
+
+
+def test_a_limited_token_sweeps_only_its_prefix(_node):
+    with tempfile.NamedTemporaryFile() as tokens:
+        limited, full = (
+            run([LETHED, "token", "--file", tokens.name, "--name", name, "--roles", roles])[1].strip()
+            for name, roles in (("limited", "read@2/a-"), ("full", "write"))
         )
-        equal(dry, {"result": orphans, "removed": []}, f"{language}, a dry run")
-        equal(real, {"result": orphans, "removed": orphans}, language)
-        equal(unreachable, {"result": {"error": "no_reply"}, "removed": []}, f"{language}, without a node")
+        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens.name) as node:
+            bucket = Bucket(node)
+            bucket.prefix = "2/"
+            own, other = bucket.add("a-room"), bucket.add("b-room")
+            for room, text in (("a-room", "hello"), ("b-room", other)):
+                headers = {"Authorization": f"Bearer {full}"}
+                node.ask("POST", f"/v1/channels/2/{room}/messages", {"payload": text}, headers, expect=201)
+
+            for wider in ({}, {"prefix": "2/"}):
+                equal(bucket.sweep(0, token=limited, grace=0, **wider), {"error": "forbidden"})
+            equal(bucket.sweep(0, token=limited, grace=0, prefix="2/a-"), [own])
 
 
 def test_an_erasure_leaves_no_key_of_a_file():
@@ -183,10 +391,32 @@ def test_an_erasure_leaves_no_key_of_a_file():
             equal(example("read", "2/room", 2), texts["bob"])
         nodes.close()
         equal(list(find(read_files(nodes.directory), keys)), ["bob"], "keys in the files of the nodes")
-        equal(list(read_files(bucket)), [os.path.join(bucket, files["bob"]["object"])], "objects")
+        left = [files["bob"]["object"], "sweep.json"]
+        equal(sorted(read_files(bucket)), [os.path.join(bucket, name) for name in left], "objects")
         copied = read_files(copy)
         equal(len(copied), 2, "objects in the copy")
         equal(find(copied, {user: [*keys[user], texts[user].encode()] for user in texts}), {}, "readable in the copy")
+
+
+def test_the_example_follows_a_room_to_its_new_name(node):
+    """The old name is long, and personal."""
+    need("rclone", "jq")
+    old, new = "2/" + "\u4e2d" * 85, "2/restored"
+    with tempfile.TemporaryDirectory() as folder:
+
+        def tool(*words):
+            return run(words, LETHE_SERVER=node.address, FILES=folder)[1]
+
+        tool(CLIENT_PYTHON, EXAMPLE, "send", old, EXAMPLE, "--from-uid", "ann")
+        copy = f"{LETHECTL} export {old} | jq -c 'select(has(\"payload\")) | del(.message_seq)'"
+        tool("sh", "-ec", f"{copy} | {LETHECTL} import - --channel {new}; {LETHECTL} delete {old} --all --yes")
+        equal(tool(CLIENT_PYTHON, EXAMPLE, "sweep", "--grace=0"), "")
+        check("import_position" in node.ask("GET", f"/v1/channels/{new}").json, "a sweep knows a copied room by this")
+        check("def main" in tool(CLIENT_PYTHON, EXAMPLE, "read", new, 1), "the file in the new room")
+
+        tool(LETHECTL, "delete", new, "--all", "--yes")
+        tool(CLIENT_PYTHON, EXAMPLE, "sweep", "--grace=0")
+        equal(os.listdir(folder), ["sweep.json"], "no folder keeps the name")
 
 
 if __name__ == "__main__":

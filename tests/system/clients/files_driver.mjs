@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// For files.py: runs the calls in a JSON file with the TypeScript client, and prints their results.
+// For files.py: calls the TypeScript client. One JSON line in, one out.
 import { webcrypto } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
 
 globalThis.crypto ??= webcrypto; // Node 18
-const { Client, LetheError, openFile, sealFile, sweepFiles } = await import(process.argv[2]);
+const { Client, LetheError, channelOfObject, openFile, sealFile, sweepFiles } = await import(process.argv[2]);
 
 function outcome(promise) {
   return promise.catch((error) => {
-    if (error instanceof LetheError) return { error: error.code };
-    throw error;
+    if (!(error instanceof LetheError)) throw error;
+    return { error: error.code, failed: error.problem.failures && Object.keys(error.problem.failures) };
   });
 }
 
@@ -21,18 +21,29 @@ const CALLS = {
   async open(file, sealed) {
     return Buffer.from(await openFile(file, Buffer.from(sealed, "hex"))).toString("hex");
   },
-  async sweep(server, objects, dryRun) {
-    const removed = [];
+  async channel_of(name) {
+    return channelOfObject(name);
+  },
+  /** bucket: see Bucket in files.py. */
+  async sweep(server, token, now, bucket, { prefix, grace, dry_run }) {
     const store = {
-      objects: () => Object.entries(objects).map(([name, seconds]) => ({ name, storedAt: 1000 * seconds })),
-      remove: async (name) => removed.push(name),
+      objects: () => Object.entries(bucket.objects).map(([name, seconds]) => ({ name, storedAt: 1000 * seconds })),
+      async remove(name) {
+        if (bucket.locked.includes(name)) throw new Error("locked");
+        delete bucket.objects[name];
+      },
+      get: async (name) => bucket.ledgers[name] && Buffer.from(bucket.ledgers[name]),
+      put: async (name, data) => (bucket.ledgers[name] = Buffer.from(data).toString()),
     };
-    return { result: await outcome(sweepFiles(new Client(server, { retryFor: 0 }), store, { dryRun })), removed };
+    Date.now = () => 1000 * now;
+    const client = new Client(server, { token: token ?? undefined, retryFor: 0 });
+    const options = { prefix, grace: grace && 1000 * grace, dryRun: dry_run };
+    return { result: await outcome(sweepFiles(client, store, options)), bucket };
   },
 };
 
-const results = [];
-for (const [name, ...values] of JSON.parse(readFileSync(process.argv[3], "utf8"))) {
-  results.push(await outcome(CALLS[name](...values)));
+for await (const line of createInterface({ input: process.stdin })) {
+  const results = [];
+  for (const [name, ...values] of JSON.parse(line)) results.push(await outcome(CALLS[name](...values)));
+  console.log(JSON.stringify(results));
 }
-console.log(JSON.stringify(results));

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""For files.py: runs the calls in a JSON file with the Python client, and prints their results."""
+"""For files.py: calls the Python client. One JSON line in, one out."""
+import functools
 import json
 import sys
 import types
 
+import lethe.files
 from lethe import Client, LetheError
 from lethe.files import open_file, seal_file, sweep_files
 
@@ -12,7 +14,7 @@ def outcome(function, *arguments, **options):
     try:
         return function(*arguments, **options)
     except LetheError as error:
-        return {"error": error.code}
+        return {"error": error.code} | ({"failed": [*error.problem["failures"]]} if "failures" in error.problem else {})
 
 
 def seal(channel, content):
@@ -20,13 +22,30 @@ def seal(channel, content):
     return {"file": file, "sealed": sealed.hex()}
 
 
-def sweep(server, objects, dry_run):
-    removed = []
-    store = types.SimpleNamespace(objects=objects.items, remove=removed.append)
-    with Client(server, retry_for=0) as client:
-        return {"result": outcome(sweep_files, client, store, dry_run=dry_run), "removed": removed}
+@functools.cache
+def client_of(server, token):
+    return Client(server, token=token, retry_for=0)
+
+
+def sweep(server, token, now, bucket, options):
+    """bucket: see Bucket in files.py."""
+
+    def remove(name):
+        if name in bucket["locked"]:
+            raise PermissionError("locked")
+        del bucket["objects"][name]
+
+    store = types.SimpleNamespace(
+        objects=lambda: list(bucket["objects"].items()),
+        remove=remove,
+        get=lambda name: bucket["ledgers"].get(name, "").encode() or None,
+        put=lambda name, data: bucket["ledgers"].update({name: data.decode()}),
+    )
+    lethe.files.time = types.SimpleNamespace(time=lambda: now)
+    return {"result": outcome(sweep_files, client_of(server, token), store, **options), "bucket": bucket}
 
 
 CALLS = {"seal": seal, "open": lambda file, sealed: open_file(file, bytes.fromhex(sealed)).hex(), "sweep": sweep}
-with open(sys.argv[1], encoding="utf-8") as source:
-    print(json.dumps([outcome(CALLS[name], *arguments) for name, *arguments in json.load(source)]))
+CALLS["channel_of"] = lethe.files.channel_of_object
+for line in sys.stdin:
+    print(json.dumps([outcome(CALLS[name], *arguments) for name, *arguments in json.loads(line)]), flush=True)

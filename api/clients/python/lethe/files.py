@@ -4,6 +4,7 @@
 docs/reference/api.md describes the format. `seal_file` and `open_file` need the package `cryptography`, and hold the
 whole file in memory.
 """
+import json
 import os
 import re
 import time
@@ -11,15 +12,22 @@ from collections.abc import Iterable
 from typing import Protocol, TypedDict
 
 from .blocking import Client
-from .errors import Invalid, problem_of, require
-from .parameters import channel_members
+from .errors import Incomplete, Invalid, LetheError, Unavailable, problem_of, require
+from .parameters import channel_members, split
+from .payloads import Json
+from .shapes import ExportedMessage, Message
 
 HEADER = b"LSF1"
 NONCE_SIZE = 12
 TAG_SIZE = 16
+MAX_ID_BYTES = 255
+FOLDER_LENGTH = 128  # file systems limit each part of a path
 DAY = 86_400
+# The shipped schedules keep a backup for up to 31 days. An undo from the last of them can bring a message back, and it
+# can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
+GRACE = 62 * DAY
 FILE_ID = re.compile(r"sealed-[0-9a-f]{32}")
-OBJECT_NAME = re.compile(rf"([0-9]{{1,3}})/((?:[a-z0-9-]|_[0-9a-f]{{2}})+)/({FILE_ID.pattern})")
+OBJECT_NAME = re.compile(rf"([0-9]{{1,3}})/([a-z0-9_/-]+)/({FILE_ID.pattern})")
 
 
 class SealedFile(TypedDict):
@@ -37,12 +45,36 @@ class ObjectStore(Protocol):
     def remove(self, name: str) -> None:
         """Removes the object of this name."""
 
+    def get(self, name: str) -> bytes | None:
+        """Returns the object of this name, or None if there is none. A sweep reads only its ledger."""
 
-def folder_of(channel: str) -> str:
+    def put(self, name: str, data: bytes) -> None:
+        """Creates or replaces an object as a whole. A sweep writes only its ledger."""
+
+
+class Ledger(TypedDict):
+    """What a sweep leaves in the store for the next one. It has no name of a channel."""
+
+    cluster: str  # the identity of the cluster whose messages name the objects
+    has_backups: bool
+    date: int  # the last one that was counted, in days since 1970
+    days: int  # how many were counted
+    orphans: dict[str, int]  # for the id of each orphan, `days` when it was found
+
+
+def path_in(channel: str, name: str) -> str:
     """Returns a path that needs no escapes in a URL, and that no file system confuses with another."""
-    members = channel_members(channel)
-    escaped = re.sub(rb"[^a-z0-9-]", lambda found: b"_%02x" % found[0][0], str(members["channel_id"]).encode())
-    return f"{members['channel_type']}/{escaped.decode()}"
+    channel_type, channel_id = split(channel)
+    require(len(channel_id.encode()) <= MAX_ID_BYTES, f"an id has at most {MAX_ID_BYTES} bytes", "bad_channel")
+
+    escaped = re.sub(rb"[^a-z0-9-]", lambda found: b"_%02x" % found[0][0], channel_id.encode()).decode()
+    folders = [escaped[at : at + FOLDER_LENGTH] for at in range(0, len(escaped), FOLDER_LENGTH)]
+    return "/".join([str(channel_type), *folders, name])
+
+
+def object_name(channel: str, file_id: str) -> str:
+    channel_members(channel)
+    return path_in(channel, file_id)
 
 
 def channel_of_object(name: str) -> str | None:
@@ -50,10 +82,12 @@ def channel_of_object(name: str) -> str | None:
     found = OBJECT_NAME.fullmatch(name)
     if not found:
         return None
-    unescaped = re.sub(rb"_(..)", lambda escape: bytes([int(escape[1], 16)]), found[2].encode())
+
+    escaped = found[2].replace("/", "").encode()
+    unescaped = re.sub(rb"_([0-9a-f]{2})", lambda escape: bytes([int(escape[1], 16)]), escaped)
     try:
         channel = f"{found[1]}/{unescaped.decode()}"
-        return channel if name == f"{folder_of(channel)}/{found[3]}" else None
+        return channel if name == object_name(channel, found[3]) else None
     except (UnicodeDecodeError, Invalid):
         return None
 
@@ -65,7 +99,7 @@ def seal_file(channel: str, content: bytes) -> tuple[SealedFile, bytes]:
     """
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-    name = f"{folder_of(channel)}/sealed-{os.urandom(16).hex()}"
+    name = object_name(channel, f"sealed-{os.urandom(16).hex()}")
     key, nonce = os.urandom(32), os.urandom(NONCE_SIZE)
     sealed = HEADER + nonce + AESGCM(key).encrypt(nonce, content, HEADER)
     return {"object": name, "key": key.hex(), "size": len(content)}, sealed
@@ -87,29 +121,171 @@ def open_file(file: SealedFile, sealed: bytes) -> bytes:
     return content
 
 
-def sweep_files(client: Client, store: ObjectStore, *, grace: float = DAY, dry_run: bool = False) -> list[str]:
-    """Removes the sealed objects that no message of their channel names, and returns their names.
+def sweep_files(
+    client: Client, store: ObjectStore, *, prefix: str | None = None, grace: float = GRACE, dry_run: bool = False
+) -> list[str]:
+    """Removes the sealed objects that no message has named for longer than `grace`, and returns their names.
 
-    grace: an object stays for this many seconds after it was stored, because its message may be on its way.
+    Run it every day. docs/guides/files.md has the rules.
 
-    It reads the channels that have objects. After an error, it has removed nothing of the channel that it was reading.
+    prefix: reads only these channels, and sweeps only their objects. A limited token needs it.
+    grace: in seconds, twice the time for which you keep backups. With 0, an orphan goes at once.
+
+    Raises Invalid, with the code "wrong_cluster", unless the store belongs to this cluster. If some channels or objects
+    fail, it sweeps the others, and raises Incomplete. Its `problem` has `removed`, and the `failures` by name.
     """
     require(grace >= 0, "'grace' must be 0 or more seconds")
-    latest = time.time() - grace
-    channels: dict[str, dict[str, str]] = {}  # the names of the objects, by channel and id
-    for name, stored_at in store.objects():
-        channel = channel_of_object(name)
-        if channel and stored_at <= latest:
-            channels.setdefault(channel, {})[name.rpartition("/")[2]] = name
-    removed = []
-    for channel, orphans in channels.items():
-        for message in client.history(channel):
-            for file_id in FILE_ID.findall(repr(message["payload"])):  # at any place in JSON, text or bytes
-                orphans.pop(file_id, None)
-            if not orphans:
-                break
-        for name in orphans.values():
-            if not dry_run:
-                store.remove(name)
-            removed.append(name)
+    ledger_name = "sweep.json" if prefix is None else path_in(prefix, "sweep.json")
+    keeps_ledger = hasattr(store, "put")
+
+    cluster = cluster_of(client, prefix)
+    saved = parse_ledger(store.get(ledger_name), ledger_name) if keeps_ledger else None
+    if saved:
+        advice = f"After a restore, remove {ledger_name} from the store when the old backups are gone"
+        detail = f"the store belongs to the cluster {saved['cluster']}, not to {cluster['identity']}. {advice}"
+        require(saved["cluster"] == cluster["identity"], detail, "wrong_cluster")
+
+    objects = [
+        (name, channel, stored_at)
+        for name, stored_at in store.objects()
+        if (channel := channel_of_object(name)) and channel.startswith(prefix or "")
+    ]
+    if not objects:
+        return []
+
+    search = Search(client, {id_of(name) for name, _, _ in objects})
+    search.run(prefix)
+    is_same = cluster_of(client, prefix)["identity"] == cluster["identity"]
+    require(is_same, "the cluster was replaced during the sweep", "wrong_cluster")
+
+    # Only a message that names an object shows that a store belongs to a cluster. Who gives no grace period need only
+    # show that the cluster has all its channels.
+    is_home = saved is not None or search.has_found
+    if not is_home:
+        is_forced = grace == 0 and all(client.channel(one)["last_seq"] for one in {one for _, one, _ in objects})
+        detail = "no message names any object of the store, so it may belong to another cluster"
+        require(is_forced, detail, "wrong_cluster")
+
+    ledger = next_ledger(saved, cluster)
+    earlier, latest = saved["orphans"] if saved else {}, time.time() - grace
+    due: dict[str, list[str]] = {}  # the names of objects, by channel
+    for name, channel, stored_at in objects:
+        file_id, is_certain = id_of(name), search.covers(channel)
+        if file_id in search.unnamed and (is_certain or file_id in earlier):
+            found_on = ledger["orphans"][file_id] = earlier.get(file_id, ledger["days"])
+            has_waited = grace == 0 or (ledger["days"] - found_on) * DAY > grace
+            if is_certain and has_waited and stored_at <= latest:
+                due.setdefault(channel, []).append(name)
+
+    needs_ledger = grace > 0 and bool(ledger["orphans"])
+    require(keeps_ledger or not needs_ledger, "the store needs 'get' and 'put', so that orphans can age")
+    if keeps_ledger and is_home and not dry_run:
+        store.put(ledger_name, json.dumps(ledger).encode())
+
+    removed, failures = remove_objects(client, store, due, dry_run)
+    if failures := search.failures | failures:
+        detail = f"{len(failures)} channels or objects were not swept, the first because: {[*failures.values()][0]}"
+        raise Incomplete(problem_of("sweep_incomplete", detail) | {"removed": removed, "failures": failures})
     return removed
+
+
+def id_of(name: str) -> str:
+    return name.rpartition("/")[2]
+
+
+def cluster_of(client: Client, prefix: str | None) -> Json:
+    cluster = client.request("GET", "/v1/cluster")
+    if cluster["identity"] is None:
+        list(client.channels(prefix, limit=1))  # the node has not joined yet, and a read takes the client to another
+        cluster = client.request("GET", "/v1/cluster")
+    if cluster["identity"] is None:
+        raise Unavailable(problem_of("no_leader", "the node has not joined a cluster"))
+    return cluster
+
+
+def parse_ledger(data: bytes | None, name: str) -> Ledger | None:
+    if not data:
+        return None
+    try:
+        ledger: Ledger = json.loads(data)
+    except ValueError:
+        raise Invalid(problem_of("bad_ledger", f"{name} is damaged: remove it from the store")) from None
+    return ledger
+
+
+def next_ledger(saved: Ledger | None, cluster: Json) -> Ledger:
+    """Returns the ledger for this sweep, still without orphans.
+
+    Only a new backup displaces an old one, so a day counts only if it has a full backup. The clock is for a cluster
+    that has never had one. A sweep counts one day at most, and a date that falls takes one back. So neither a pause
+    nor a wrong clock lets an orphan age early.
+    """
+    backup = cluster["last_full_backup"]
+    has_backups = bool(backup or (saved and saved["has_backups"]))
+    date = int((backup["ended_at"] / 1000 if backup else time.time()) // DAY)
+    if saved and has_backups and not backup:
+        date = saved["date"]
+
+    days = saved["days"] + max(-1, min(1, date - saved["date"])) if saved else 0
+    return {"cluster": cluster["identity"], "has_backups": has_backups, "date": date, "days": days, "orphans": {}}
+
+
+class Search:
+    """Finds the files that no message names. It reads all channels, because an undo copies messages to a new one."""
+
+    def __init__(self, client: Client, file_ids: set[str]) -> None:
+        self.client = client
+        self.unnamed = file_ids
+        self.has_found = False
+        self.failures: dict[str, str] = {}  # by channel
+        self.has_missed_import = False
+
+    def run(self, prefix: str | None) -> None:
+        try:
+            self.read(self.client.export(all=True) if prefix is None else self.client.export(prefix=prefix))
+        except LetheError:
+            self.read_each_channel(prefix)  # much slower, but it gets past a channel that fails, and reports it
+
+    def read_each_channel(self, prefix: str | None) -> None:
+        for state in self.client.channels(prefix):
+            try:
+                self.read(self.client.history(state["channel"]))
+            except LetheError as error:
+                self.client.request("GET", "/v1/cluster")  # without a cluster, each channel would wait for its retries
+                self.failures[state["channel"]] = str(error)
+                self.has_missed_import |= "import_position" in state
+
+    def read(self, messages: Iterable[Message | ExportedMessage]) -> None:
+        for message in messages:
+            for file_id in FILE_ID.findall(repr(message["payload"])):  # at any place in JSON, text or bytes
+                self.has_found |= file_id in self.unnamed
+                self.unnamed.discard(file_id)
+
+    def covers(self, channel: str) -> bool:
+        """Whether all messages were read that can name an object of this channel: its own, and imported ones."""
+        return channel not in self.failures and not self.has_missed_import
+
+
+def remove_objects(
+    client: Client, store: ObjectStore, due: dict[str, list[str]], dry_run: bool
+) -> tuple[list[str], dict[str, str]]:
+    """Returns the names of the removed objects, and the failures."""
+    removed, failures = [], {}
+    for channel, names in due.items():
+        try:
+            state: Json = client.channel(channel)
+            if state["held"]:
+                continue  # a lawsuit can need an old backup
+        except LetheError as error:
+            client.request("GET", "/v1/cluster")  # as above
+            failures[channel] = str(error)
+            continue
+
+        for name in names:
+            try:
+                if not dry_run:
+                    store.remove(name)
+                removed.append(name)
+            except Exception as error:  # each store has errors of its own
+                failures[name] = str(error)
+    return removed, failures

@@ -4,18 +4,26 @@
 // docs/reference/api.md describes the format. `sealFile` and `openFile` need WebCrypto, and hold the whole file in
 // memory.
 import type { Client } from "./client.js";
-import { Invalid, demand, problemOf } from "./errors.js";
-import type { CallOptions } from "./options.js";
-import { channelMembers, only } from "./parameters.js";
-import { kindOf, toJson } from "./payloads.js";
+import { Incomplete, Invalid, LetheError, Unavailable, demand, problemOf } from "./errors.js";
+import { ANY_USER, type CallOptions } from "./options.js";
+import { channelMembers, filterMembers, only } from "./parameters.js";
+import { type Json, kindOf, toJson } from "./payloads.js";
 import { checkSignal } from "./waiting.js";
 
 const HEADER = [0x4c, 0x53, 0x46, 0x31]; // LSF1
 const NONCE_SIZE = 12;
 const TAG_SIZE = 16;
+const MAX_ID_BYTES = 255;
+/** File systems limit each part of a path to less than an escaped id can have. */
+const FOLDER = /.{1,128}/g;
 const DAY = 86_400_000;
+/**
+ * The shipped schedules keep a backup for up to 31 days. An undo from the last of them can bring a message back, and it
+ * can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
+ */
+const GRACE = 62 * DAY;
 const FILE_ID = /sealed-[0-9a-f]{32}/g;
-const OBJECT_NAME = /^(\d{1,3})\/((?:[a-z0-9-]|_[0-9a-f]{2})+)\/(sealed-[0-9a-f]{32})$/;
+const OBJECT_NAME = /^(\d{1,3})\/([a-z0-9_/-]+)\/(sealed-[0-9a-f]{32})$/;
 
 /** Goes into the payload, and nowhere else. */
 export interface SealedFile {
@@ -35,12 +43,31 @@ export interface StoredObject {
 export interface ObjectStore {
   objects(): Iterable<StoredObject> | AsyncIterable<StoredObject>;
   remove(name: string): unknown;
+  /** Returns nothing if there is no such object. A sweep reads only its ledger. */
+  get(name: string): Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>;
+  /** Creates or replaces an object as a whole. A sweep writes only its ledger. */
+  put(name: string, data: Uint8Array): unknown;
 }
 
 export interface SweepOptions extends CallOptions {
-  /** An object stays for this long after it was stored, because its message may be on its way. Default: a day. */
+  /** Reads only these channels, and sweeps only their objects. A limited token needs it. */
+  prefix?: string;
+  /** Twice the time for which you keep backups. With 0, an orphan goes at once. Default: 62 days. */
   grace?: number;
   dryRun?: boolean;
+}
+
+/** What a sweep leaves in the store for the next one. It has no name of a channel. */
+interface Ledger {
+  /** The identity of the cluster whose messages name the objects. */
+  cluster: string;
+  has_backups: boolean;
+  /** The last one that was counted, in days since 1970. */
+  date: number;
+  /** How many were counted. */
+  days: number;
+  /** For the id of each orphan, `days` when it was found. */
+  orphans: Record<string, number>;
 }
 
 function webCrypto(): Crypto {
@@ -67,13 +94,21 @@ function cipherOf(nonce: BufferSource): AesGcmParams {
 }
 
 /** Returns a path that needs no escapes in a URL, and that no file system confuses with another. */
-function folderOf(channel: string): string {
-  const { channel_type, channel_id } = channelMembers(channel);
-  const escaped = Array.from(new TextEncoder().encode(channel_id), (byte) => {
+function pathIn(prefix: string, name: string): string {
+  const { channel_type, channel_prefix = "" } = filterMembers(prefix);
+  const bytes = new TextEncoder().encode(channel_prefix as string);
+  demand(bytes.length <= MAX_ID_BYTES, `an id has at most ${MAX_ID_BYTES} bytes`, "bad_channel");
+
+  const escaped = Array.from(bytes, (byte) => {
     const character = String.fromCharCode(byte);
     return /[a-z0-9-]/.test(character) ? character : "_" + hexOf(byte);
   });
-  return `${channel_type}/${escaped.join("")}`;
+  return [channel_type, ...(escaped.join("").match(FOLDER) ?? []), name].join("/");
+}
+
+function objectName(channel: string, fileId: string): string {
+  channelMembers(channel);
+  return pathIn(channel, fileId);
 }
 
 /** Returns the channel for which an object was sealed, or null if `sealFile` gives no such name. */
@@ -81,8 +116,8 @@ export function channelOfObject(name: string): string | null {
   const found = OBJECT_NAME.exec(name);
   if (!found) return null;
   try {
-    const channel = `${found[1]}/${decodeURIComponent(found[2].replace(/_/g, "%"))}`;
-    return name === `${folderOf(channel)}/${found[3]}` ? channel : null;
+    const channel = `${found[1]}/${decodeURIComponent(found[2].replace(/\//g, "").replace(/_/g, "%"))}`;
+    return name === objectName(channel, found[3]) ? channel : null;
   } catch (error) {
     if (error instanceof URIError || error instanceof Invalid) return null;
     throw error;
@@ -98,7 +133,7 @@ export async function sealFile(
   channel: string,
   content: BufferSource,
 ): Promise<{ file: SealedFile; sealed: Uint8Array }> {
-  const object = `${folderOf(channel)}/sealed-${randomHex(16)}`;
+  const object = objectName(channel, `sealed-${randomHex(16)}`);
   const key = randomHex(32);
   const nonce = webCrypto().getRandomValues(new Uint8Array(NONCE_SIZE));
   const encrypted = await webCrypto().subtle.encrypt(cipherOf(nonce), await keyOf(key), content);
@@ -131,34 +166,196 @@ function fileIdsIn(payload: unknown): string[] {
 }
 
 /**
- * Removes the sealed objects that no message of their channel names, and returns their names.
+ * Removes the sealed objects that no message has named for longer than `grace`, and returns their names.
  *
- * It reads the channels that have objects. After an error, it has removed nothing of the channel that it was reading.
+ * Run it every day. docs/guides/files.md has the rules.
+ *
+ * Throws Invalid, with the code "wrong_cluster", unless the store belongs to this cluster. If some channels or objects
+ * fail, it sweeps the others, and throws Incomplete. Its `problem` has `removed`, and the `failures` by name.
  */
 export async function sweepFiles(client: Client, store: ObjectStore, options: SweepOptions = {}): Promise<string[]> {
-  only(options, ["grace", "dryRun"]);
-  const { grace = DAY, dryRun, signal } = options;
+  only(options, ["prefix", "grace", "dryRun"]);
+  const { prefix, grace = GRACE, dryRun, signal } = options;
   demand(typeof grace === "number" && grace >= 0, "'grace' must be 0 or more milliseconds");
-  const latest = Date.now() - grace;
-  const channels = new Map<string, Map<string, string>>(); // the names of the objects, by channel and id
+  const ledgerName = prefix === undefined ? "sweep.json" : pathIn(prefix, "sweep.json");
+  const keepsLedger = "put" in store;
+
+  const cluster = await clusterOf(client, options);
+  const saved = keepsLedger ? parseLedger(await store.get(ledgerName), ledgerName) : null;
+  if (saved) {
+    const advice = `After a restore, remove ${ledgerName} from the store when the old backups are gone`;
+    const detail = `the store belongs to the cluster ${saved.cluster}, not to ${cluster.identity}. ${advice}`;
+    demand(saved.cluster === cluster.identity, detail, "wrong_cluster");
+  }
+
+  const objects = [];
   for await (const { name, storedAt } of store.objects()) {
     demand(Number.isFinite(storedAt), "'storedAt' must be milliseconds since 1970");
     const channel = channelOfObject(name);
-    if (channel === null || storedAt > latest) continue;
-    if (!channels.has(channel)) channels.set(channel, new Map());
-    channels.get(channel)!.set(name.slice(name.lastIndexOf("/") + 1), name);
+    if (channel?.startsWith(prefix ?? "")) objects.push({ name, channel, storedAt });
   }
-  const removed = [];
-  for (const [channel, orphans] of channels) {
-    for await (const message of client.history(channel, { signal })) {
-      for (const id of fileIdsIn(message.payload)) orphans.delete(id);
-      if (orphans.size === 0) break;
+  if (objects.length === 0) return [];
+
+  const search = new Search(client, new Set(objects.map(({ name }) => idOf(name))), signal);
+  await search.run(prefix);
+  const isSame = (await clusterOf(client, options)).identity === cluster.identity;
+  demand(isSame, "the cluster was replaced during the sweep", "wrong_cluster");
+
+  // Only a message that names an object shows that a store belongs to a cluster. Who gives no grace period need only
+  // show that the cluster has all its channels.
+  const isHome = saved !== null || search.hasFound;
+  for (const channel of new Set(isHome ? [] : objects.map((one) => one.channel))) {
+    const isForced = grace === 0 && (await client.channel(channel, { signal })).last_seq > 0;
+    demand(isForced, "no message names any object of the store, so it may belong to another cluster", "wrong_cluster");
+  }
+
+  const ledger = nextLedger(saved, cluster);
+  const earlier = saved?.orphans ?? {};
+  const latest = Date.now() - grace;
+  const due = new Map<string, string[]>(); // the names of objects, by channel
+  for (const { name, channel, storedAt } of objects) {
+    const fileId = idOf(name);
+    const isCertain = search.covers(channel);
+    if (!search.unnamed.has(fileId) || !(isCertain || fileId in earlier)) continue;
+
+    ledger.orphans[fileId] = earlier[fileId] ?? ledger.days;
+    const hasWaited = grace === 0 || (ledger.days - ledger.orphans[fileId]) * DAY > grace;
+    if (!isCertain || !hasWaited || storedAt > latest) continue;
+    if (!due.has(channel)) due.set(channel, []);
+    due.get(channel)!.push(name);
+  }
+
+  const needsLedger = grace > 0 && Object.keys(ledger.orphans).length > 0;
+  demand(keepsLedger || !needsLedger, "the store needs 'get' and 'put', so that orphans can age");
+  if (keepsLedger && isHome && !dryRun) await store.put(ledgerName, new TextEncoder().encode(JSON.stringify(ledger)));
+
+  const { removed, failures: later } = await removeObjects(client, store, due, options);
+  const failures = { ...search.failures, ...later };
+  const causes = Object.values(failures);
+  if (causes.length === 0) return removed;
+  const summary = `${causes.length} channels or objects were not swept, the first because: ${causes[0]}`;
+  throw new Incomplete({ ...problemOf("sweep_incomplete", summary), removed, failures });
+}
+
+function idOf(name: string): string {
+  return name.slice(name.lastIndexOf("/") + 1);
+}
+
+async function clusterOf(client: Client, { prefix, signal }: SweepOptions): Promise<Json> {
+  let cluster: Json = await client.request("GET", "/v1/cluster", { signal });
+  if (cluster.identity === null) {
+    // The node has not joined yet, and a read takes the client to another.
+    await client.channels(prefix, { limit: 1, signal }).next();
+    cluster = await client.request("GET", "/v1/cluster", { signal });
+  }
+  if (cluster.identity === null) throw new Unavailable(problemOf("no_leader", "the node has not joined a cluster"));
+  return cluster;
+}
+
+function parseLedger(data: Uint8Array | null | undefined, name: string): Ledger | null {
+  const text = new TextDecoder().decode(data ?? new Uint8Array());
+  try {
+    return text ? JSON.parse(text) : null;
+  } catch {
+    throw new Invalid(problemOf("bad_ledger", `${name} is damaged: remove it from the store`));
+  }
+}
+
+/**
+ * Returns the ledger for this sweep, still without orphans.
+ *
+ * Only a new backup displaces an old one, so a day counts only if it has a full backup. The clock is for a cluster that
+ * has never had one. A sweep counts one day at most, and a date that falls takes one back. So neither a pause nor a
+ * wrong clock lets an orphan age early.
+ */
+function nextLedger(saved: Ledger | null, cluster: Json): Ledger {
+  const backup = cluster.last_full_backup;
+  const hasBackups = Boolean(backup || saved?.has_backups);
+  let date = Math.floor((backup ? backup.ended_at : Date.now()) / DAY);
+  if (saved && hasBackups && !backup) date = saved.date;
+
+  const days = saved ? saved.days + Math.sign(date - saved.date) : 0;
+  return { cluster: cluster.identity, has_backups: hasBackups, date, days, orphans: {} };
+}
+
+/** Returns the text for the failure of one channel. Throws if the sweep cannot go on with the next one. */
+async function failureOf(error: unknown, client: Client, signal: AbortSignal | undefined): Promise<string> {
+  if (!(error instanceof LetheError)) throw error;
+  await client.request("GET", "/v1/cluster", { signal }); // without a cluster, each channel would wait in vain
+  return error.message;
+}
+
+/** Finds the files that no message names. It reads all channels, because an undo copies messages to a new one. */
+class Search {
+  hasFound = false;
+  /** By channel. */
+  readonly failures: Record<string, string> = {};
+  private hasMissedImport = false;
+
+  constructor(
+    private readonly client: Client,
+    readonly unnamed: Set<string>,
+    private readonly signal: AbortSignal | undefined,
+  ) {}
+
+  async run(prefix: string | undefined): Promise<void> {
+    const selector = prefix === undefined ? { all: true } : { prefix };
+    try {
+      await this.read(this.client.export(ANY_USER, { ...selector, signal: this.signal }));
+    } catch (error) {
+      if (!(error instanceof LetheError)) throw error;
+      await this.readEachChannel(prefix); // much slower, but it gets past a channel that fails, and reports it
     }
-    for (const name of orphans.values()) {
+  }
+
+  /** Whether all messages were read that can name an object of this channel: its own, and imported ones. */
+  covers(channel: string): boolean {
+    return !(channel in this.failures) && !this.hasMissedImport;
+  }
+
+  private async readEachChannel(prefix: string | undefined): Promise<void> {
+    const { client, signal } = this;
+    for await (const state of client.channels(prefix, { signal })) {
+      try {
+        await this.read(client.history(state.channel, { signal }));
+      } catch (error) {
+        this.failures[state.channel] = await failureOf(error, client, signal);
+        if ("import_position" in state) this.hasMissedImport = true;
+      }
+    }
+  }
+
+  private async read(messages: AsyncIterable<{ payload: unknown }>): Promise<void> {
+    for await (const { payload } of messages) {
+      for (const fileId of fileIdsIn(payload)) {
+        if (this.unnamed.delete(fileId)) this.hasFound = true;
+      }
+    }
+  }
+}
+
+async function removeObjects(client: Client, store: ObjectStore, due: Map<string, string[]>, options: SweepOptions) {
+  const { dryRun, signal } = options;
+  const removed: string[] = [];
+  const failures: Record<string, string> = {};
+  for (const [channel, names] of due) {
+    try {
+      const state: Json = await client.channel(channel, { signal });
+      if (state.held) continue; // a lawsuit can need an old backup
+    } catch (error) {
+      failures[channel] = await failureOf(error, client, signal);
+      continue;
+    }
+
+    for (const name of names) {
       checkSignal(signal);
-      if (!dryRun) await store.remove(name);
-      removed.push(name);
+      try {
+        if (!dryRun) await store.remove(name);
+        removed.push(name);
+      } catch (error) {
+        failures[name] = String(error);
+      }
     }
   }
-  return removed;
+  return { removed, failures };
 }
