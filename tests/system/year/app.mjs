@@ -17,6 +17,8 @@ class Bucket {
   stored = new Map();
   objects = () => [...this.stored].map(([name, { storedAt }]) => ({ name, storedAt }));
   remove = (name) => this.stored.delete(name);
+  get = (name) => this.stored.get(name)?.sealed;
+  put = (name, sealed) => this.stored.set(name, { sealed, storedAt: Date.now() });
 }
 
 /** The store that the feed fills. */
@@ -112,19 +114,21 @@ const app = {
 
   async upload(channel, text) {
     const { file, sealed } = await lethe.sealFile(channel, Buffer.from(text));
-    bucket.stored.set(file.object, { sealed, storedAt: Date.now() });
+    bucket.put(file.object, sealed);
     return file;
   },
 
   async download(file) {
-    const found = bucket.stored.get(file.object);
-    return found && Buffer.from(await lethe.openFile(file, found.sealed)).toString();
+    const sealed = bucket.get(file.object);
+    return sealed && Buffer.from(await lethe.openFile(file, sealed)).toString();
   },
 
-  async sweep() {
-    await lethe.sweepFiles(client, bucket);
+  async sweep(prefix) {
+    await lethe.sweepFiles(client, bucket, { prefix });
     return [...bucket.stored.keys()];
   },
+
+  discard: (name) => bucket.remove(name),
 };
 
 /** The Python client selects the messages of all users if it gets none. This one needs a constant for that. */

@@ -34,6 +34,12 @@ class Bucket:
     def remove(self, name):
         del self.stored[name]
 
+    def get(self, name):
+        return self.stored[name][0] if name in self.stored else None
+
+    def put(self, name, data):
+        self.stored[name] = data, time.time()
+
 
 class Screen:
     """Shows a room as its tail reports it."""
@@ -112,18 +118,21 @@ class App:
     # ---- files -----------------------------------------------------------------------------------
     def upload(self, channel, text):
         file, sealed = seal_file(channel, text.encode())
-        self.bucket.stored[file["object"]] = sealed, time.time()
+        self.bucket.put(file["object"], sealed)
         return file
 
     def download(self, file):
         """Returns None if the object is gone."""
-        found = self.bucket.stored.get(file["object"])
-        return found and open_file(file, found[0]).decode()
+        sealed = self.bucket.get(file["object"])
+        return sealed and open_file(file, sealed).decode()
 
-    def sweep(self):
+    def sweep(self, prefix):
         """Returns the names of the objects that stay."""
-        sweep_files(self.client, self.bucket)
+        sweep_files(self.client, self.bucket, prefix=prefix)
         return list(self.bucket.stored)
+
+    def discard(self, name):
+        self.bucket.remove(name)
 
 
 def main():

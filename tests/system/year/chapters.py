@@ -158,6 +158,7 @@ def restore(life):
     for tenant in life.tenants:
         for room in tenant.directs.values():
             tenant.restart_idle_time(room)
+        tenant.sweep_after_a_restore()
 
 
 def grow_to_five_and_back(life):
@@ -266,5 +267,4 @@ def wrong_delete(life):
     site.as_you(erase_copies)
 
     equal(returned, wanted, "what the undo brings back")
-    with life.known_fault("a sweep keeps the files that an undo needs"):
-        check(tenant.app("download", file), "the file of a message that has returned is gone")
+    check(tenant.app("download", file), "the file of a message that has returned is gone")

@@ -36,6 +36,7 @@ STEPS = {  # and their weights
     "erase_user": 2,
     "import": 2,
 }
+GRACE_DAYS = 62  # of a sweep
 STEPS_A_DAY = 10
 DELETES = ("one", "several", "range", "before", "keep", "erase")
 # Each limit ends half a day after a step of the clocks. So no message becomes due while the test looks at it.
@@ -100,7 +101,9 @@ class Tenant:
         self.hold, self.erasures = None, []
         self.ended_rooms = 0
         self.sent_today = []  # (room, seq, Message) for retries
-        self.unswept = set()  # the objects that the last sweep has left, although their messages were gone
+        self.ledger = self.prefix + "/sweep.json"
+        self.needed_on = {}  # for each object, the last day on which a message has certainly named it
+        self.orphaned_on = {}  # for each object that certainly has no message, since when the sweeps count its days
 
     def new_room(self, name, **limits):
         return Room(self.prefix + name, self.life.graves, **limits)
@@ -147,6 +150,9 @@ class Tenant:
             self.add_user()
         self.fill(self.archive, ARCHIVE_SIZE)
         self.update_index()
+
+        self.do_file(self.archive)
+        self.sweep()  # it refuses a store until a message names one of its objects
 
     def is_refused(self, code, *arguments, **options):
         """Checks the error by its code, because its class is OutcomeUnknown if the reply to an attempt was lost."""
@@ -388,15 +394,26 @@ class Tenant:
             equal(self.app("download", message.file), message.mark, f"the file {message.file['object']}")
 
     def sweep(self):
-        """The files of all messages stay. Any other object goes with the second sweep at the latest."""
-        staying = set(self.app("sweep"))
-        lost = [message.file["object"] for message in self.files() if message.file["object"] not in staying]
-        check(not lost, f"{self.name}: a sweep has removed {lost}, which messages name")
+        """A file stays for GRACE_DAYS after its message. It goes within twice that time: a day does not count if its
+        sweep comes before its backup."""
+        staying, today = set(self.app("sweep", self.prefix)) - {self.ledger}, self.life.today
+        self.needed_on |= {message.file["object"]: today for message in self.files()}
+        lost = [name for name, day in self.needed_on.items() if name not in staying and today - day <= GRACE_DAYS]
+        check(not lost, f"{self.name}: a sweep has removed {lost}, which messages or backups name")
+        self.needed_on = {name: day for name, day in self.needed_on.items() if name in staying}
 
         named = {one.file["object"] for room in self.rooms() for one in room.messages.values() if one.file}
-        orphans = staying - named
-        check(not orphans & self.unswept, f"{self.name}: two sweeps have left {orphans & self.unswept}")
-        self.unswept = orphans
+        self.orphaned_on = {name: self.orphaned_on.get(name, today) for name in staying - named}
+        late = [name for name, day in self.orphaned_on.items() if today - day > 2 * GRACE_DAYS + 7]
+        check(not late, f"{self.name}: the sweeps have left {late}")
+
+    def sweep_after_a_restore(self):
+        """The last step of the guide has removed the old backups."""
+        self.is_refused("wrong_cluster", "sweep", self.prefix)
+        self.app("discard", self.ledger)
+        self.orphaned_on = {}
+        self.do_file(self.archive)
+        self.sweep()
 
     # ---- copies ----------------------------------------------------------------------------------
     def sync_device(self, name):
