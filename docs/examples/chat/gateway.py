@@ -51,26 +51,38 @@ def room_of(request, channel):
     return request.rooms[room]
 
 
-def checked_payload(channel, payload):
-    """Returns only the members that the page knows. A new kind of message begins here."""
+def checked_payload(channel, payload, kept_object=None):
+    """Returns only the members that the page knows. A new kind of message begins here.
+
+    kept_object: what the message names before an edit."""
     require(isinstance(payload, dict), "The payload must be an object.")
     if channel.startswith(f"{REACTIONS}/"):
         require(payload.get("emoji") in EMOJIS, "This reaction is not allowed.")
         return {"seq": number_in(payload, "seq"), "emoji": payload["emoji"]}
     if "file" not in payload:
         return {"text": text_in(payload, "text", MAX_TEXT)}
-    return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": checked_file(channel, payload["file"])}
+    file = checked_file(channel, payload["file"], kept_object)
+    return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": file}
 
 
-def checked_file(channel, file):
+def checked_file(channel, file, kept_object):
+    """Members can download what the messages of their room name. So a sender must not name another room's object."""
     require(isinstance(file, dict), "The file must be an object.")
-    require(channel_of_object(text_in(file, "object", 255)) == channel, "The file must be sealed for this room.")
+    name = text_in(file, "object", 255)
+    require(name == kept_object or channel_of_object(name) == channel, "The file must be sealed for this room.")
     return {
         "object": file["object"],
         "key": text_in(file, "key", 64, shortest=64),
         "size": number_in(file, "size", MAX_BODY),
         "name": text_in(file, "name", 255),
     }
+
+
+def object_of(message):
+    """Returns the name of a message's object, or None. Another program can have sent any payload."""
+    file = message["payload"].get("file") if isinstance(message["payload"], dict) else None
+    name = file.get("object") if isinstance(file, dict) else None
+    return name if isinstance(name, str) and channel_of_object(name) else None
 
 
 def refusal_for(error):
@@ -102,7 +114,7 @@ class Gateway:
             ("PUT", "/api/rooms/([a-z0-9-]+)", self.change_room),
             ("PUT", "/api/rooms/([a-z0-9-]+)/read", self.mark_read),
             ("PUT", "/api/objects/(.+)", self.upload),
-            ("GET", "/api/objects/(.+)", self.download),
+            ("GET", "/api/rooms/([a-z0-9-]+)/files/([0-9]{1,15})", self.download),
             ("POST", "/v1/channels:sync", self.sync),
             ("GET", CHANNEL + "/messages", self.read_page),
             ("POST", CHANNEL + "/messages", self.send),
@@ -184,12 +196,17 @@ class Gateway:
             raise Refusal(409, "exists", "An object has this name.") from None
         return {}
 
-    def download(self, request, name):
-        room_of(request, channel_of_object(name) or "")
-        try:
-            return Reply(self.objects.get(name), "application/octet-stream")
-        except FileNotFoundError:
-            raise Refusal(404, "not_found", "The file was deleted.") from None
+    def download(self, request, room, seq):
+        """The message decides, not the name of the object. The object outlasts a deleted message by weeks, and it keeps
+        its name when an undo copies the message to a new room."""
+        channel = f"{MESSAGES}/{room}"
+        room_of(request, channel)
+
+        name = object_of(self.lethe.message(channel, int(seq)))
+        sealed = name and self.objects.get(name)
+        if sealed is None:
+            raise Refusal(404, "not_found", "The file was not found.")
+        return Reply(sealed, "application/octet-stream")
 
     # Messages
 
@@ -240,9 +257,9 @@ class Gateway:
     def edit(self, request, channel, seq):
         room_of(request, channel)
         body = request.json()
-        sender = self.lethe.message(channel, int(seq))["from_uid"]
-        forbid_unless(sender == request.user, "You can edit only your own messages.")
-        payload = checked_payload(channel, body.get("payload"))
+        message = self.lethe.message(channel, int(seq))
+        forbid_unless(message["from_uid"] == request.user, "You can edit only your own messages.")
+        payload = checked_payload(channel, body.get("payload"), object_of(message))
         return self.lethe.edit(channel, int(seq), payload, expected_version=number_in(body, "expected_version"))
 
     def delete(self, request, channel):

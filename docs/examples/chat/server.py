@@ -14,7 +14,7 @@ import threading
 import time
 
 import web
-from gateway import Gateway
+from gateway import MESSAGES, Gateway
 from objects import Folder
 from team import Team
 
@@ -35,7 +35,7 @@ def read_page(client_bundle):
 def keep_sweeping(lethe, objects):
     while True:
         try:
-            sweep_files(lethe, objects)
+            sweep_files(lethe, objects, prefix=f"{MESSAGES}/room-")
         except (LetheError, OSError) as error:
             logging.warning("the sweep has failed: %s", error)
         time.sleep(SWEEP_SECONDS)

@@ -7,6 +7,7 @@ import contextlib
 import http.client
 import json
 import os
+import pathlib
 import secrets
 import sqlite3
 import sys
@@ -119,7 +120,7 @@ def gateway():
         tokens, port = os.path.join(folder, "tokens"), free_port()
         token, operator = (
             run([LETHED, "token", "--file", tokens, "--name", name, "--roles", roles])[1].strip()
-            for name, roles in (("chat", ROLES), ("operator", "admin,read,delete"))
+            for name, roles in (("chat", ROLES), ("operator", "admin,read,write,delete"))
         )
         run([CLIENT_PYTHON, "-c", ADD_USERS, os.path.join(folder, "team.db"), "Ann", "Eve"], cwd=EXAMPLE)
         with (
@@ -127,8 +128,8 @@ def gateway():
             running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token),
         ):
 
-            def as_operator(method, path, body=None):
-                return node.ask(method, path, body, {"Authorization": f"Bearer {operator}"}, expect=200).json
+            def as_operator(method, path, body=None, expect=200):
+                return node.ask(method, path, body, {"Authorization": f"Bearer {operator}"}, expect=expect).json
 
             yield as_operator, User(port, "Ann"), User(port, "Eve")
 
@@ -159,10 +160,11 @@ def test_another_room_is_closed(_operator, ann, eve):
         (400, "GET", f"{messages_of(shared)}?cursor={cursor}"),
         (404, "GET", messages_of(f"{shared}/../{private}")),
         (404, "GET", messages_of(f"{shared}%2f..%2f{private}")),
-        (403, "GET", f"/api/objects/{name}"),
+        (403, "GET", f"/api/rooms/{private}/files/1"),
+        (404, "GET", f"/api/objects/{name}"),
         (403, "PUT", f"/api/objects/{new_object(private)}", "x"),
-        (403, "GET", f"/api/objects/2/{shared}/../../{name}"),
-        (403, "GET", "/api/objects/../team.db"),
+        (403, "PUT", f"/api/objects/2/{shared}/../../{name}", "x"),
+        (403, "PUT", "/api/objects/../team.db", "x"),
         (400, "POST", messages_of(shared), {**message, "payload": {"text": "", "file": file}}),
         (403, "PUT", f"/api/rooms/{private}", {"name": "x", "members": [eve.id]}),
         (403, "PUT", f"/api/rooms/{private}/read", {"seq": 1}),
@@ -223,10 +225,6 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
     for body in ({"seqs": [2, 1]}, {"start_seq": 1, "end_seq": 2}, {"keep": 0}, {"seqs": [[2, 1]]}, {"seqs": [True]}):
         eve.ask("POST", deletes, body, expect=400)
     eve.ask("PUT", f"/api/rooms/{room}", {"name": "mine", "members": []}, expect=403)
-    name = "/api/objects/" + new_object(room)
-    ann.ask("PUT", name, "Ann's")
-    eve.ask("PUT", name, "Eve's", expect=409)
-    equal(eve.ask("GET", name).body, b"Ann's")
 
     eve.ask(
         "POST",
@@ -235,6 +233,50 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
     )
     equal(ann.texts(room), ["from Ann"])
     equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", "")])
+
+
+def test_a_file_is_reached_only_through_its_message(operator, ann, eve):
+    old, new = ann.create_room(eve), ann.create_room(eve)
+    file = {"object": new_object(old), "key": "0" * 64, "size": 1, "name": "x"}
+    payload = {"text": "", "file": file}
+    ann.ask("PUT", f"/api/objects/{file['object']}", "Ann's")
+    eve.ask("PUT", f"/api/objects/{file['object']}", "Eve's", expect=409)
+    ann.send(old, "", payload=payload)
+    equal(eve.ask("GET", f"/api/rooms/{old}/files/1").body, b"Ann's")
+
+    ann.ask("POST", f"/v1/channels/2/{old}/deletes", {"seqs": [1]})
+    eve.ask("GET", f"/api/rooms/{old}/files/1", expect=410)
+
+    # An undo copies the message to the new room. Its sender can edit it, and no one else can name its object.
+    operator("POST", messages_of(new), {"from_uid": ann.id, "payload": payload}, expect=201)
+    edit = {"payload": {**payload, "text": "again"}, "expected_version": 1}
+    ann.ask("PUT", messages_of(new) + "/1", edit)
+    equal(eve.ask("GET", f"/api/rooms/{new}/files/1").body, b"Ann's")
+    eve.ask("PUT", f"{messages_of(new)}/{eve.send(new, 'mine')}", edit, expect=400)
+
+    for odd in ("text", {"file": 1}, {"file": {"object": "../team.db"}}):
+        seq = operator("POST", messages_of(new), {"payload": odd}, expect=201)["message_seq"]
+        eve.ask("GET", f"/api/rooms/{new}/files/{seq}", expect=404)
+
+
+def test_the_gateway_sweeps_with_its_limited_token():
+    need_example()
+    with tempfile.TemporaryDirectory() as folder:
+        tokens, room = os.path.join(folder, "tokens"), "room-1"
+        token = run([LETHED, "token", "--file", tokens, "--name", "chat", "--roles", ROLES])[1].strip()
+        objects, names = pathlib.Path(folder, "objects"), [new_object(room), new_object(room)]
+        (objects / "2" / room).mkdir(parents=True)
+        for name in names:
+            (objects / name).touch()
+            os.utime(objects / name, (0, 0))
+
+        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node:
+            node.ask("POST", messages_of(room), {"payload": names[0]}, {"Authorization": f"Bearer {token}"}, expect=201)
+            with running("server.py", folder, free_port(), LETHE_SERVER=node.address, LETHE_TOKEN=token):
+                ledger = objects / "2" / "room-" / "sweep.json"
+                retry(ledger.exists, 60, "the first sweep")
+        equal(list(json.loads(ledger.read_text())["orphans"]), [names[1].rpartition("/")[2]])
+        check((objects / names[1]).exists(), "the orphan was removed at once")
 
 
 def test_a_moderator_stays_hidden(operator, ann, eve):
@@ -349,6 +391,10 @@ def test_the_page():
         meet_a_legal_hold(browser, port + 1)
         click_while_a_message_arrives(browser, bob)
         join_and_lose_rooms(browser, bob)
+        enter(browser, bob.rooms["General"])
+        for step in (type_during_a_send, lose_the_reply_to_a_send, lose_an_edited_message, fill_the_disk):
+            step(browser, bob, bob.rooms["General"])
+        meet_odd_data(browser, bob, bob.rooms["General"], port + 1)
 
         room, doomed = bob.rooms["Launch"], secrets.token_hex(8)
         seq = bob.send(room, doomed)
@@ -394,6 +440,7 @@ def test_the_page():
         sign_in(browser)
         shows(browser, "#inbox", "Launch")
         shows(browser, "#me", User(port, "Ann").id)
+        talk_over_plain_http(browser, port, room)
         equal(
             [text for text in browser.complaints() if "Failed to load resource" not in text], [], "errors of the page"
         )
@@ -440,7 +487,7 @@ def is_in(browser, room):
 
 
 def press(browser, seq, button):
-    soon(browser, "the last send has ended", "return !document.querySelector('#send').disabled")
+    soon(browser, "the last send has ended", "return !document.querySelector('#outbox p')")
     browser.click(f"#message-{seq} p")
     browser.click(f"#message-{seq} .toolbar {button}")
 
@@ -549,6 +596,98 @@ def join_and_lose_rooms(browser, bob):
     bob.ask("PUT", f"/api/rooms/{room}", {"name": "without Ann", "members": []})
     bob.send(room, "Ann has left.")
     lacks(browser, secret)
+
+
+def before_the_reply_to_a_send(browser, script):
+    """The script runs once, in an async function, when the gateway has replied to the next send."""
+    browser.run(
+        f"""const original = fetch;
+        window.fetch = async (url, options) => {{
+            const response = await original(url, options);
+            if (options?.method !== "POST" || !String(url).endsWith("/messages")) return response;
+            window.fetch = original;
+            {script};
+            return response;
+        }}"""
+    )
+
+
+def type_during_a_send(browser, bob, room):
+    before_the_reply_to_a_send(browser, "await new Promise((resolve) => (window.release = resolve))")
+    browser.type("#text", "one" + ENTER)
+    soon(browser, "the send waits", "return !!window.release")
+    browser.keys("two" + ENTER + "three" + ENTER + "fo")
+    browser.run("release()")
+    shows(browser, "#messages", "three")
+    browser.keys("ur" + ENTER)
+    shows(browser, "#messages", "four")
+    equal(bob.texts(room)[-4:], ["one", "two", "three", "four"])
+
+
+def lose_the_reply_to_a_send(browser, bob, room):
+    """The failure does not stop the next message. The first one is deleted before it is sent again."""
+    soon(browser, "the last send has ended", "return !document.querySelector('#outbox p')")
+    before_the_reply_to_a_send(
+        browser, "return Response.json({ status: 400, code: 'lost', detail: '' }, { status: 400 })"
+    )
+    browser.type("#text", "regretted" + ENTER + "next" + ENTER)
+    shows(browser, "#outbox", "Not sent: regretted")
+    shows(browser, "#messages", "regretted", "next")
+    look(browser, "outbox")
+
+    seq = bob.ask("GET", messages_of(room)).json["messages"][-2]["message_seq"]
+    User(bob.port, "Ann").ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    browser.click("#outbox [data-action=retry]")
+    lacks(browser, "regretted")
+
+
+def lose_an_edited_message(browser, bob, room):
+    ann = User(bob.port, "Ann")
+    seq = ann.send(room, "half edited")
+    shows(browser, f"#message-{seq}", "half edited")
+    press(browser, seq, "[data-action=edit]")
+    ann.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    soon(browser, "the composer is empty", "return document.querySelector('#text').value === ''")
+
+
+def fill_the_disk(browser, bob, room):
+    """A copy that cannot be replaced must not keep a deleted message."""
+    seq = bob.send(room, "on a full disk")
+    retry(lambda: "on a full disk" in browser.run(SAVED), 60, "the message is saved")
+    browser.run("Cache.prototype.put = () => Promise.reject(new DOMException('', 'QuotaExceededError'))")
+    bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    lacks(browser, "on a full disk")
+    browser.call("POST", "/refresh", {})
+
+
+def meet_odd_data(browser, bob, room, node_port):
+    """Neither a message of another program nor a damaged copy keeps the page from showing the rest."""
+    for payload in ({"text": {"toString": 1}}, {"file": {"name": {"toString": 1}}}):
+        ask(node_port, "POST", messages_of(room), {"from_uid": "constructor", "payload": payload}, expect=201)
+    bob.send(room, "after the odd ones")
+    shows(browser, "#messages", "after the odd ones")
+
+    browser.run("return caches.open('chat').then((cache) => cache.put('/saved/2/lost', new Response('[cut off')))")
+    browser.call("POST", "/refresh", {})
+    shows(browser, "#messages", "after the odd ones")
+    lacks(browser, "[cut off")
+
+
+def talk_over_plain_http(browser, port, room):
+    """A browser does not know that this address is loopback."""
+    browser.go(types.SimpleNamespace(address=f"[::ffff:127.0.0.1]:{port}"), "/")
+    equal(browser.run("return isSecureContext"), False)
+    see_the_form(browser)
+    sign_in(browser)
+    shows(browser, "#inbox", "Launch")
+    enter(browser, room)
+    browser.type("#text", "without HTTPS" + ENTER)
+    shows(browser, "#messages", "without HTTPS")
+
+    browser.click("#message-5 .file")
+    shows(browser, "#notice", "use HTTPS")
+    browser.click("#sign-out")
+    see_the_form(browser)
 
 
 if __name__ == "__main__":

@@ -17,16 +17,19 @@ if (hasSignedOut) await Saved.destroy();
 const chat = new Chat(await Saved.open(), render);
 const openRoom = () => chat.team?.rooms.find((room) => `#${room.id}` === location.hash);
 
-/** What the composer has besides its text: `editing` is a message, `file` a File, and `outgoing` a send to repeat. */
+/** What the composer has besides its text: `editing` is a message, and `file` a File. */
 let draft = {};
+/** The submitted drafts that are not stored yet, by their retry key. Each also has its `room` and `text`. */
+const outbox = new Map();
+let isSending = false;
 let isAtEnd = true;
 let isLoading = false;
 let noticeTimer;
 let pressEnd = 0;
 let renderTimer;
 
-function showNotice(text) {
-  $("notice").textContent = text;
+function showError(error) {
+  $("notice").textContent = error.code === "no_reply" ? UNREACHABLE : error.detail ?? error.message;
   $("notice").hidden = false;
   clearTimeout(noticeTimer);
   noticeTimer = setTimeout(() => ($("notice").hidden = true), NOTICE_TIME);
@@ -39,7 +42,7 @@ function handler(action) {
     try {
       await action(event);
     } catch (error) {
-      showNotice(error.code === "no_reply" ? UNREACHABLE : error.detail ?? error.message);
+      showError(error);
     }
   };
 }
@@ -70,6 +73,12 @@ function render() {
   view.update($("inbox"), view.inbox(chat, room));
   if (room) renderRoom(room);
   else $("messages").replaceChildren();
+
+  if (draft.editing && (!room || chat.isDeleted(room, draft.editing))) setDraft({}, "");
+  for (const [key, { room, editing }] of outbox) {
+    if (editing && chat.isDeleted(room, editing)) outbox.delete(key);
+  }
+  view.update($("outbox"), view.outboxRows([...outbox.values()]));
 }
 
 function renderRoom(room) {
@@ -133,9 +142,9 @@ const MESSAGE_ACTIONS = {
     if (confirm("Delete this message for everyone?")) await chat.delete(room, message);
   },
 
-  async download(_room, { payload: { file } }) {
-    const href = URL.createObjectURL(await chat.download(file));
-    Object.assign(document.createElement("a"), { href, download: file.name }).click();
+  async download(room, message) {
+    const href = URL.createObjectURL(await chat.download(room, message));
+    Object.assign(document.createElement("a"), { href, download: message.payload.file.name }).click();
     URL.revokeObjectURL(href);
   },
 };
@@ -161,29 +170,54 @@ function setDraft(next, text = $("text").value) {
   $("attach").disabled = !!draft.editing;
 }
 
-/** After an error, the draft stays. If the user sends it again unchanged, it has the same key, and is stored once. */
-async function submitDraft(room, current, text) {
-  if (current.editing) return chat.edit(room, current.editing, text);
-  if (current.outgoing?.payload.text !== text) {
-    const file = current.file && (await chat.upload(room, current.file));
-    current.outgoing = { payload: { text, file }, key: crypto.randomUUID() };
-  }
-  await chat.send(room, current.outgoing.payload, current.outgoing.key);
+/** A second attempt has the same key and the same object, so the message is stored once. */
+async function deliver(entry) {
+  const { room, text, editing, file, key } = entry;
+  if (editing) return chat.edit(room, editing, text);
+
+  entry.payload ??= { text, file: file && (await chat.upload(room, file)) };
+  await chat.send(room, entry.payload, key);
   $("messages").scrollTop = $("messages").scrollHeight;
 }
 
-$("composer").onsubmit = handler(async () => {
-  const current = draft;
-  const text = $("text").value.trim();
-  const hasFile = current.file || current.editing?.payload.file;
-  if ($("send").disabled || (!text && !hasFile)) return;
-  $("send").disabled = $("text").readOnly = true;
-  try {
-    await submitDraft(openRoom(), current, text);
-    if (draft === current) setDraft({}, "");
-  } finally {
-    $("send").disabled = $("text").readOnly = false;
+/** Delivers the entries in their order. One that fails stays, and does not stop the others. */
+async function emptyOutbox() {
+  render();
+  if (isSending) return;
+
+  isSending = true;
+  for (let entry; (entry = [...outbox.values()].find((one) => !one.hasFailed));) {
+    try {
+      await deliver(entry);
+      outbox.delete(entry.key);
+    } catch (error) {
+      entry.hasFailed = true;
+      showError(error);
+    }
+    render();
   }
+  isSending = false;
+}
+
+/** The composer is free at once, so that the user can go on writing. Without a draft, it repeats what has failed. */
+$("composer").onsubmit = handler(async () => {
+  const text = $("text").value.trim();
+  if (text || draft.file || draft.editing?.payload.file) {
+    const key = crypto.getRandomValues(new Uint32Array(4)).join("-"); // randomUUID needs HTTPS
+    outbox.set(key, { ...draft, room: openRoom(), text, key });
+    setDraft({}, "");
+  } else {
+    for (const entry of outbox.values()) entry.hasFailed = false;
+  }
+  await emptyOutbox();
+});
+
+$("outbox").onclick = handler(async ({ target }) => {
+  const entry = outbox.get(target.value);
+  if (!entry) return;
+  if (target.dataset.action === "discard") outbox.delete(entry.key);
+  else entry.hasFailed = false;
+  await emptyOutbox();
 });
 
 $("text").onkeydown = (event) => {
@@ -230,7 +264,8 @@ $("sign-out").onclick = () => {
 
 window.onstorage = () => location.reload(); // the user has signed in or out in another tab
 
-navigator.serviceWorker.register("worker.js").catch((error) => console.warn("the page will not load offline:", error));
+// Without HTTPS, a browser has no service workers.
+navigator.serviceWorker?.register("worker.js").catch((error) => console.warn("the page will not load offline:", error));
 render();
 if (hasSignedOut) await signOut().catch(() => {}); // it fails offline, or if the session has ended already
 else await chat.run();

@@ -3,7 +3,7 @@
 //
 // An action only asks the gateway. Its effect arrives through `watch`, like that of any other member. So the page shows
 // only what the copies have, and a deleted message cannot stay on it.
-import { Client, Denied, NotFound, markRead, messagesOf, openFile, sealFile, trim } from "./lethe.js";
+import { AlreadyDeleted, Client, Denied, NotFound, markRead, messagesOf, openFile, sealFile, trim } from "./lethe.js";
 
 /** How many messages of each channel the device keeps, and loads when the user scrolls up. */
 const PAGE = 50;
@@ -23,8 +23,20 @@ const channelsOf = (rooms) => rooms.flatMap((room) => [messageChannel(room), rea
 export const signIn = (name, password) => lethe.request("POST", "/api/session", { body: { name, password } });
 export const signOut = () => lethe.request("DELETE", "/api/session", { repeatable: true });
 
-async function fetchObject(name, options) {
-  const response = await fetch(`/api/objects/${name}`, options).catch(() => null);
+/** Another program, such as lethectl, can send a payload that the gateway would refuse. It must not break the page. */
+function withKnownPayload(message) {
+  const { payload, payload_encoding } = message;
+  if (payload_encoding !== "json" || !(payload instanceof Object)) {
+    return { ...message, payload: { text: String(payload) } };
+  }
+
+  const text = typeof payload.text === "string" ? payload.text : "";
+  const isFile = typeof payload.file?.name === "string" && typeof payload.file.size === "number";
+  return { ...message, payload: { ...payload, text, file: isFile ? payload.file : undefined } };
+}
+
+async function fetchObject(path, options) {
+  const response = await fetch(path, options).catch(() => null);
   if (!response) throw new Error(UNREACHABLE);
   if (!response.ok) throw new Error((await response.json()).detail);
   return response;
@@ -50,7 +62,7 @@ export class Chat {
   }
 
   nameOf(user) {
-    return this.team.names[user] ?? "Former member";
+    return Object.hasOwn(this.team.names, user) ? this.team.names[user] : "Former member";
   }
 
   messages(room) {
@@ -60,6 +72,13 @@ export class Chat {
   /** Each has the payload { seq, emoji }. */
   reactions(room) {
     return this.#messagesIn(reactionChannel(room));
+  }
+
+  /** A message that is older than the copy may still exist. */
+  isDeleted(room, { message_seq }) {
+    const copy = this.#saved.get(messageChannel(room));
+    const isCovered = !!copy?.position && copy.first_seq <= message_seq;
+    return isCovered && !copy.messages.some((one) => one.message_seq === message_seq);
   }
 
   unread(room) {
@@ -72,10 +91,7 @@ export class Chat {
 
   #messagesIn(channel) {
     const copy = this.#saved.get(channel);
-    const messages = copy ? messagesOf(copy) : [];
-    // Another program, such as lethectl, can send a payload that the gateway would refuse.
-    const isObject = ({ payload, payload_encoding }) => payload_encoding === "json" && payload instanceof Object;
-    return messages.map((one) => (isObject(one) ? one : { ...one, payload: { text: String(one.payload) } }));
+    return copy ? messagesOf(copy).map(withKnownPayload) : [];
   }
 
   // Staying up to date
@@ -99,7 +115,6 @@ export class Chat {
   async #follow() {
     await this.#loadTeam();
     const channels = channelsOf(this.team.rooms);
-    await this.#saved.keepOnly(["team", ...channels]);
     this.#watch = lethe.watch(this.#saved, channels, { newest: PAGE, heartbeat: HEARTBEAT });
     for await (const _changed of this.#watch) {
       this.isOffline = false;
@@ -113,6 +128,7 @@ export class Chat {
     const team = await lethe.request("GET", "/api/team");
     if (team.me !== this.team?.me) await this.#saved.keepOnly([]); // another user has signed in, in another tab
     await this.#saved.set("team", team);
+    await this.#saved.keepOnly(["team", ...channelsOf(team.rooms)]); // before any other request, which could fail
     for (const room of this.team.rooms) await this.#shareReadMark(room);
     this.#onChange();
   }
@@ -165,7 +181,11 @@ export class Chat {
 
   /** Calls with the same `key` store the message once. */
   async send(room, payload, key) {
-    await lethe.send(messageChannel(room), payload, { fromUid: this.team.me, clientMsgNo: key });
+    try {
+      await lethe.send(messageChannel(room), payload, { fromUid: this.team.me, clientMsgNo: key });
+    } catch (error) {
+      if (!(error instanceof AlreadyDeleted)) throw error; // an earlier call has stored it, and it is deleted by now
+    }
   }
 
   async edit(room, message, text) {
@@ -202,13 +222,14 @@ export class Chat {
     const limit = this.team.max_upload;
     if (source.size + SEAL_SIZE > limit) throw new Error(`A file must be smaller than ${limit / 2 ** 20} MB.`);
     const { file, sealed } = await sealFile(messageChannel(room), await source.arrayBuffer());
-    await fetchObject(file.object, { method: "PUT", body: sealed });
+    await fetchObject(`/api/objects/${file.object}`, { method: "PUT", body: sealed });
     return { ...file, name: source.name };
   }
 
   /** Returns a Blob. Its type keeps the browser from running a file, such as HTML, as a part of this site. */
-  async download(file) {
-    const response = await fetchObject(file.object);
-    return new Blob([await openFile(file, await response.arrayBuffer())], { type: "application/octet-stream" });
+  async download(room, message) {
+    const response = await fetchObject(`/api/rooms/${room.id}/files/${message.message_seq}`);
+    const content = await openFile(message.payload.file, await response.arrayBuffer());
+    return new Blob([content], { type: "application/octet-stream" });
   }
 }

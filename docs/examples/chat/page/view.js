@@ -138,6 +138,15 @@ export function messageList(chat, room) {
   return rows;
 }
 
+/** What the user has written, and what is not stored yet. */
+export function outboxRows(entries) {
+  return entries.map(({ key, text, file, hasFailed }) =>
+    element("p", {},
+      element("span", {}, `${hasFailed ? "Not sent" : "Sending"}: ${text || file?.name || ""}`),
+      hasFailed && actionButton("button", "retry", { type: "button", value: key }, "Try again"),
+      hasFailed && actionButton("button", "discard", { type: "button", value: key }, "Discard")));
+}
+
 /** Gives an element these children. It keeps those that have not changed, with their focus and selected text. */
 export function update(parent, children) {
   const old = new Map([...parent.children].map((child) => [child.outerHTML, child]));
