@@ -557,7 +557,8 @@ class Tenant:
             listed = self.ask_as_operator("job", "list", "--state", "held")["jobs"]
             return {stopped.id for stopped in hold.erasures} <= {job["id"] for job in listed}
 
-        self.until(are_listed, f"the jobs that {hold.name} has stopped are listed")
+        if hold.erasures:  # while a node is away, lethectl prints no empty list
+            self.until(are_listed, f"the jobs that {hold.name} has stopped are listed")
 
         # Messages can become due during the dry run, and a channel may exceed max_messages a little.
         counted = self.ask_as_operator("hold", "lift", hold.name, "--dry-run")["messages"]
