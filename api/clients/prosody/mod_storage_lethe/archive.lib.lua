@@ -1,5 +1,7 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- Prosody's interface for a store of the type "archive". Its methods return nil and a code if they fail.
+local now = require "util.time".now
+
 local Authors = module:require "authors"
 local Deletions = module:require "deletions"
 local Items = module:require "items"
@@ -213,19 +215,17 @@ function Archive:add_item(owner, key, value, when, with)
     local channel, mark = self.names:channel(owner, self.store), Deletions.mark_of(value)
     local message = {
         from_uid = mark and mark.sender or self.names.sender(Authors.of(value, Authors.occupant) or self.host),
-        client_msg_no = Items.new_client_msg_no(),
+        client_msg_no = Items.new_client_msg_no(channel),
         payload = Items.payload(channel, key, value, when, with),
     }
-    if mark and Deletions.has_had_owner(mark.sender) then
-        message.payload.written_us = Items.microseconds(mark.when)
-    end
+    Items.note_later_owner(message.payload, message.from_uid, mark and mark.when or now())
 
-    local replaced
+    local floor, replaced
     local seq = Sends.send(self.cluster, channel, message, when, mark, function()
         -- The erasure of an earlier owner of either name must not find this message.
         Deletions.admit(message.from_uid)
         Deletions.admit(channel.account)
-        self.floors:prepare_write(channel)
+        floor = self.floors:prepare_write(channel)
 
         local view = (key or self.caps.quota) and self:view(owner)
         if self.caps.quota and view:count() >= self.caps.quota then
@@ -234,6 +234,7 @@ function Archive:add_item(owner, key, value, when, with)
         replaced = key and view:look_up({ key })[1]
     end)
 
+    self.floors:note_write(channel, floor, seq)
     if replaced then
         self.floors:change(channel, replaced.seq, View.DELETED)
         self:hand_over(channel)

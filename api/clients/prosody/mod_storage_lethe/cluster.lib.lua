@@ -16,7 +16,7 @@ local timers = require "util.timer"
 local Connection = module:require "connection"
 
 -- In seconds:
-local BLOCKING = 0.25 -- how long a request blocks the server
+local BLOCKING = 0.25 -- how long requests block the server before it can do something else
 local SLOW = 0.05
 local BLOCKING_IN_STALL = 0.005 -- the same, for a second after a request was slow
 local TIMERS_BLOCK, TIMERS_PERIOD = 1, 10 -- how long all slow requests of timers together block it in each period
@@ -36,8 +36,25 @@ if prosody.process_type == "prosody" then
     end)
 end
 
+-- One for all hosts, and for each file that loads this one.
+local shared = module:shared("/*/storage_lethe/blocking")
+shared.must_go_on = shared.must_go_on or setmetatable({}, { __mode = "k" }) -- the threads that must not be suspended
+
 local function can_suspend()
-    return is_loop_running and async.ready()
+    return is_loop_running and async.ready() and not shared.must_go_on[coroutine.running()]
+end
+
+-- When requests began to block this turn of the main loop. Many fast ones stop the server as a slow one does.
+local function blocking_since()
+    if not is_loop_running then
+        return now()
+    elseif not shared.blocking_since then
+        shared.blocking_since = now()
+        timers.add_task(0, function()
+            shared.blocking_since = nil
+        end)
+    end
+    return shared.blocking_since
 end
 
 local function sleep(seconds)
@@ -66,7 +83,8 @@ function Timer.new(cluster)
     if begun < cluster.stalls_until then
         blocking = math.min(blocking, BLOCKING_IN_STALL)
     end
-    return setmetatable({ cluster = cluster, begun = begun, blocks_until = begun + blocking, deadline = begun }, Timer)
+    local blocks_until = math.min(begun + blocking, blocking_since() + BLOCKING)
+    return setmetatable({ cluster = cluster, begun = begun, blocks_until = blocks_until, deadline = begun }, Timer)
 end
 
 function Timer:blocking_time()
@@ -107,6 +125,19 @@ local function results_or_problem(ok, ...)
         return ok, ...
     end
     error(fault, 0)
+end
+
+-- Runs an action whose requests are treated as those of a timer. Returns its first result.
+function Cluster.without_suspending(action, ...)
+    local thread = coroutine.running()
+    local before = shared.must_go_on[thread]
+    shared.must_go_on[thread] = true
+    local ok, result = xpcall(action, debug.traceback, ...)
+    shared.must_go_on[thread] = before
+    if not ok then
+        error(result, 0)
+    end
+    return result
 end
 
 -- Like pcall, but catches only problems.

@@ -63,7 +63,8 @@ local function open_host(name, copier, other)
     end
 
     local host = Host.new(module:context(name))
-    host.stores, host.other = stores, storagemanager.load_driver(name, other)
+    host.stores, host.others = stores, Stores.open_others(name)
+    host.other = host.others.drivers[other] or storagemanager.load_driver(name, other)
     if not host.other then
         Cluster.fail("bad-option", ("cannot load the storage module '%s' for %s"):format(other, name))
     end
@@ -111,6 +112,8 @@ local function copy_all(direction, report, other)
             copy_store(copier, report, host, store)
         end
     end
+
+    copier:finish(hosts)
 
     -- A wrong name or option must not look like a success.
     if report.messages == 0 then

@@ -23,6 +23,11 @@ function Deletions.record(sender, when)
     shared.deleted_at[sender] = math.max(shared.deleted_at[sender] or when, when)
 end
 
+-- An iterator over the senders whose deletion this process knows.
+function Deletions.senders()
+    return pairs(shared.deleted_at)
+end
+
 function Deletions.has_had_owner(sender)
     return shared.deleted_at[sender] ~= nil
 end
@@ -63,7 +68,8 @@ end
 
 -- Whether the account was deleted after it wrote the message. mark: can be nil.
 function Deletions.covers(mark)
-    return mark ~= nil and mark.when <= (shared.deleted_at[mark.sender] or -math.huge)
+    local deleted_at = mark and shared.deleted_at[mark.sender]
+    return deleted_at ~= nil and mark.when <= deleted_at
 end
 
 local function mark_incoming(stanza, session)

@@ -9,6 +9,7 @@ local st = require "util.stanza"
 
 local Archive = module:require "archive"
 local Items = module:require "items"
+local Stores = module:require "stores"
 
 local PAGE = 1000
 local INTERNAL_ITEM_LIMIT = 10000 -- the default of storage_archive_item_limit in the internal storage
@@ -22,10 +23,15 @@ end
 
 function Export.study() end
 
+function Export.finish() end
+
 -- Returns the set of the owners whose archives are copied or compared; "" is the host itself.
 function Export:begin_store(host, store, destination)
     self.host, self.archive, self.destination = host, Archive.new(host, store), destination
     self.counts = { stored = 0, known = 0, overfull = 0 }
+
+    -- Should the server stay with Lethe, no erasure may get a certificate while these copies exist.
+    assert(Stores.note_import(host.others, store, self.to, false))
 
     local owners = { [""] = true }
     for _, archive in ipairs({ self.archive, destination }) do

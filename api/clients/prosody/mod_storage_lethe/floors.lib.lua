@@ -11,7 +11,11 @@
 --   floor        all seqs up to this one are deleted
 --   changes      for a later seq, as a string: "deleted", or a payload that replaces its own
 --   is_erased    the erasure of an account deletes the messages up to the floor, so that its certificate counts them
+--   ended        the floor at which a room or an account has last ended
 --   stamp        new with each update
+--
+-- Then only { ended, done_at, stamp } stays, which has no name. A restore of Lethe can bring these messages back, and
+-- the next owner of the name must not read them.
 --
 -- The daily expiry of a store has a record too, until it has reached each archive: { store, expired_until, stamp }.
 local async = require "util.async"
@@ -23,6 +27,7 @@ local Sends = module:require "sends"
 local View = module:require "view"
 
 local SEQS_PER_DELETE = 10000
+local KEEP_ENDED = 90 * 86400 -- seconds; longer than backups are usually kept
 local QUERY_MEMBERS = { "with", "start", "end", "key", "ids", "after", "before", "truncate", "reverse" }
 
 -- The pause between two attempts doubles. In seconds:
@@ -44,6 +49,10 @@ local function copy(value)
         new[name] = copy(member)
     end
     return new
+end
+
+local function floor_of(record)
+    return record and math.max(record.floor, record.ended or 0) or 0
 end
 
 local function raise_floor(record, seq)
@@ -82,8 +91,8 @@ function Floors:read(key)
         self.cluster.fail("floor-error", ("cannot read %s of Prosody's store lethe_floors: %s"):format(key, err))
     end
 
-    if record and record.channel then -- the SQL module does not save every empty table
-        record.requests, record.changes = record.requests or {}, record.changes or {}
+    if record then
+        record.requests, record.floor, record.changes = record.requests or {}, record.floor or 0, record.changes or {}
     end
     return record or nil
 end
@@ -103,20 +112,20 @@ end
 -- Calls `change` with the record of a channel, and saves it. It does not suspend, so no other update comes between.
 function Floors:update(channel, change)
     local key = key_of(channel.path)
-    local record = self:read(key)
-        or { channel = { type = channel.type, id = channel.id }, requests = {}, floor = 0, changes = {} }
+    local record = self:read(key) or { requests = {}, floor = 0, changes = {} }
+    record.channel, record.done_at = { type = channel.type, id = channel.id }, nil
     change(record)
     self:write(key, record)
     self:schedule(key)
 end
 
--- Removes a record unless it has changed since it was read. Returns whether it is gone.
-function Floors:remove(key, record)
+-- Call this when Lethe has done what a record says. Returns false if the record has changed since it was read.
+function Floors:finish(key, record)
     local current = self:read(key)
     if current and current.stamp ~= record.stamp then
         return false
     end
-    self:write(key, nil)
+    self:write(key, record.ended and { ended = record.ended, done_at = os.time() })
     return true
 end
 
@@ -219,7 +228,7 @@ function Floors:seqs_of(view, request)
 end
 
 function Floors:view_of(channel, record)
-    return View.new(self.cluster, self.indexes, channel, record and record.floor or 0, record and record.changes or {})
+    return View.new(self.cluster, self.indexes, channel, floor_of(record), record and record.changes or {})
 end
 
 -- Returns the record of a channel when it has no more requests, or nil if there is none.
@@ -235,6 +244,7 @@ function Floors:resolve(channel)
         if record and record.requests[1] and record.requests[1].id == request.id then
             table.remove(record.requests, 1)
             raise_floor(record, floor)
+            record.ended = request.is_clear and floor > 0 and floor or record.ended
             record.is_erased = request.is_erased or record.is_erased
             for _, seq in ipairs(seqs) do
                 record.changes[("%d"):format(seq)] = seq > record.floor and View.DELETED or nil
@@ -243,7 +253,7 @@ function Floors:resolve(channel)
         end
     end
 
-    if record then
+    if record and not record.done_at then
         self:schedule(key) -- another process may have written it
     end
     return record
@@ -258,12 +268,17 @@ function Floors:view(channel, store)
     return view
 end
 
--- Call this before a message is stored. A channel that is shorter than its floor was forgotten, or is in a new cluster.
--- Its new messages must not count as deleted.
+-- Call this before a message is stored. Returns the floor, for `note_write`.
 function Floors:prepare_write(channel)
-    local record = self:resolve(channel)
-    if record and record.floor > 0 and self:view_of(channel):state().last_seq < record.floor then
-        self:remove(key_of(channel.path), record)
+    return floor_of(self:resolve(channel))
+end
+
+-- A cluster never uses a seq twice. So a new message below the floor shows that the floor is of another cluster.
+function Floors:note_write(channel, floor, seq)
+    if seq <= floor then
+        self:update(channel, function(record)
+            record.floor, record.ended, record.changes = 0, nil, {}
+        end)
     end
 end
 
@@ -305,7 +320,7 @@ end
 -- Has Lethe do what the record of a channel says, and removes the record. Returns the number of deleted messages.
 function Floors:carry_out(channel)
     local record, deleted = self:resolve(channel), 0
-    while record do
+    while record and not record.done_at do
         local view = self:view_of(channel, record)
         local state = view:state()
         if state.held and (record.floor > 0 or next(record.changes)) then
@@ -323,7 +338,7 @@ function Floors:carry_out(channel)
             -- The range includes what is gone already, so that no undo brings that back.
             deleted = deleted + self:delete_in_lethe(channel, { start_seq = 1, end_seq = record.floor })
         end
-        record = not self:remove(key_of(channel.path), record) and self:resolve(channel) or nil
+        record = not self:finish(key_of(channel.path), record) and self:resolve(channel) or nil
     end
     return deleted
 end
@@ -346,7 +361,7 @@ function Floors:expire_archives(key, record)
         self.cluster.yield()
     end
 
-    if self:remove(key, record) then
+    if self:finish(key, record) then
         self.memory.expired_until[record.store] = nil
     end
     return deleted, refused
@@ -377,7 +392,7 @@ function Floors:attempt(key)
     local record = self:read(key)
     if record and record.store then
         self:expire_archives(key, record)
-    elseif record then
+    elseif record and not record.done_at then
         self:carry_out(self.names.channel_of(record.channel.type, record.channel.id))
     end
 end
@@ -443,7 +458,7 @@ function Floors:schedule(key)
     end
 end
 
--- Reads the records that an earlier process has left. Returns their keys.
+-- Reads the records that an earlier process has left. Returns the keys of those that wait for Lethe.
 function Floors:load()
     local keys, next_key, state, first = {}, self.storage:users()
     for key in next_key or View.iterate({}), state, first do
@@ -453,13 +468,19 @@ function Floors:load()
         keys[#keys + 1] = key
     end
 
+    local unfinished = {}
     for _, key in ipairs(keys) do
-        local record = self.storage:get(key) -- one that is damaged stops only its own archive
-        if record and record.store then
+        local record = self.storage:get(key) or {} -- one that is damaged stops only its own archive
+        if record.store then
             self.memory.expired_until[record.store] = record.expired_until
         end
+        if not record.done_at or self.memory.unsaved[key] then
+            unfinished[#unfinished + 1] = key
+        elseif record.done_at < os.time() - KEEP_ENDED then
+            self:write(key, nil)
+        end
     end
-    return keys
+    return unfinished
 end
 
 function Floors:continue_in_background()

@@ -79,6 +79,9 @@ function Import:real_jid(nickname, stanza)
     end
 
     if room ~= self.hashed_room then
+        for sender in Deletions.senders() do -- their accounts are gone, but their erasures still wait
+            self.people[sender] = true
+        end
         self.hashed_room, self.jid_of_id = room, {}
         for person in pairs(room.salt and self.people or {}) do
             self.jid_of_id[base64(hmac_sha256(person, room.salt))] = person
@@ -109,6 +112,8 @@ function Import:count_results(channel, messages, results)
             counts.known = counts.known + 1
         elseif result.status == 201 then
             counts.stored = counts.stored + 1
+            self.host.floors:note_write(channel, self.floor, result.message_seq)
+            self.floor = 0 -- the first message decides
             counts.late = result.timestamp > messages[at].timestamp and counts.late + 1 or counts.late
         elseif result.status >= 500 then
             self.host.cluster.fail("unavailable", ("%s: %s"):format(channel.id, result.detail))
@@ -141,32 +146,51 @@ function Import:send(channel, messages)
     end
 end
 
--- After an export, the source has messages that were sent to Lethe directly. No import position covers them.
-function Import:without_exported(view, messages)
-    local seqs, others = {}, {}
+-- Returns the set of the keys that an archive has or had, although no import position says so. The source has such
+-- messages after an export, or after a repair that has changed the positions.
+local function known_keys(view, state, messages)
+    local keys, position = {}, state.import_position
     for _, message in ipairs(messages) do
-        seqs[#seqs + 1] = message.payload.key and Items.seq_in(message.payload.key)
-    end
-    local is_stored = {}
-    for item in view:read(view.iterate(seqs), #seqs + 1) do
-        is_stored[item.key] = true
+        local its = message.import_position
+        local is_passed = position and (its.timestamp < position.timestamp
+            or its.timestamp == position.timestamp and its.count <= position.count)
+        keys[#keys + 1] = not is_passed and message.payload.key or nil
     end
 
-    for _, message in ipairs(messages) do
-        if is_stored[message.payload.key] then
-            self.counts.known = self.counts.known + 1
-        else
-            others[#others + 1] = message
-        end
+    local is_known = {}
+    for _, item in ipairs(view:look_up(keys)) do
+        is_known[item.key] = true
     end
-    return others
+    for _, key in ipairs(keys) do
+        local _, is_own = Items.seq_in(key, view.channel)
+        is_known[key] = is_known[key] or is_own and view:seq_of_gone_item(key, state) ~= nil
+    end
+    return is_known
 end
 
-function Import:send_batch(channel, messages)
+-- state: that of the channel before this import.
+function Import:send_batch(channel, state, messages)
+    local floors, counts = self.host.floors, self.counts
     self.report:count(#messages, channel)
     Deletions.admit(channel.account)
-    self.host.floors:prepare_write(channel)
-    self:send(channel, self:without_exported(self.host.floors:view(channel, self.store), messages))
+    self.floor = floors:prepare_write(channel)
+
+    local is_known = state.last_seq > 0 and known_keys(floors:view(channel, self.store), state, messages) or {}
+    local wanted, last = {}, messages[#messages]
+    for _, message in ipairs(messages) do
+        if message.payload == Items.PLACEHOLDER or is_known[message.payload.key] then
+            counts.known = counts.known + 1
+        else
+            wanted[#wanted + 1] = message
+        end
+    end
+    self:send(channel, wanted)
+
+    -- The import position must pass what was withheld. A later import may no longer know that it was erased.
+    if wanted[#wanted] ~= last then
+        last.from_uid, last.payload, last.ttl = Names.sender(self.host.name), Items.PLACEHOLDER, 1
+        self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
+    end
 end
 
 ---- Reading -----------------------------------------------------------------------------------------------------------
@@ -178,6 +202,11 @@ function Import:source_items(channel, owner)
         error("cannot read the source: " .. tostring(err), 0)
     end
 
+    -- Prosody 13 passes over the damaged parts of a file in silence.
+    if self.from == "internal" and select(2, datamanager.list_load(owner, self.host.name, self.store)) then
+        self.report:omit("a part of %s, whose file is damaged", channel.id)
+    end
+
     local position = 0
     return function()
         for _ = 1, next_item and MAX_UNREADABLE or 0 do
@@ -186,7 +215,7 @@ function Import:source_items(channel, owner)
             if ok and (key == nil or value ~= nil and type(when) == "number") then
                 return key, value, when, with
             end
-            self.report:omit("the item number %d of %s: the source cannot read it", position, channel.id)
+            self.report:omit("the item number %d of %s, which the source cannot read", position, channel.id)
         end
         return next_item and error("the source fails again and again", 0)
     end
@@ -197,6 +226,8 @@ function Import:copy_archive(channel, owner)
         return self:real_jid(nickname, stanza)
     end
 
+    local state = self.host.cluster:call("GET", channel.path)
+
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
     local messages, bytes, latest, count = {}, 0, Items.timestamp(0), 0
     for key, value, when, with in self:source_items(channel, owner) do
@@ -205,28 +236,23 @@ function Import:copy_archive(channel, owner)
         end
         count = count + 1
 
-        local sender = Names.sender(Authors.of(value, real_jid) or self.host.name)
-        if Deletions.covers({ sender = sender, when = when }) then
-            self.counts.known = self.counts.known + 1
-        else
+        local sender, payload = Names.sender(Authors.of(value, real_jid) or self.host.name), Items.PLACEHOLDER
+        if not Deletions.covers({ sender = sender, when = when }) then
             Deletions.admit(sender)
-            local payload = Items.payload(channel, key, value, when, with)
-            messages[#messages + 1] = {
-                from_uid = sender,
-                timestamp = latest,
-                import_position = { timestamp = latest, count = count },
-                payload = payload,
-            }
+            payload = Items.payload(channel, key, value, when, with)
+            Items.note_later_owner(payload, sender, when)
             bytes = bytes + #(payload.xml or payload.json)
         end
+        local position = { timestamp = latest, count = count }
+        table.insert(messages, { from_uid = sender, timestamp = latest, import_position = position, payload = payload })
 
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            self:send_batch(channel, messages)
+            self:send_batch(channel, state, messages)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        self:send_batch(channel, messages)
+        self:send_batch(channel, state, messages)
     end
 end
 
@@ -244,6 +270,7 @@ end
 
 function Import:end_store()
     local counts, host = self.counts, self.host.name
+    assert(Stores.note_import(self.host.others, self.store, self.from, true))
     if counts.stored + counts.known + counts.forgotten == 0 then
         return
     end
@@ -264,6 +291,15 @@ function Import:end_store()
     if counts.forgotten > 0 then
         print(("    %d are NOT copied, because Lethe has erased the accounts of their owners. If later accounts " ..
             "have these names, import into other lethe_channels"):format(counts.forgotten))
+    end
+end
+
+-- The hosts may have had different storage modules.
+function Import:finish(hosts)
+    for _, host in ipairs(hosts) do
+        for _, text in ipairs(Stores.not_imported(host.name, host.others)) do
+            self.report:omit("%s", text)
+        end
     end
 end
 

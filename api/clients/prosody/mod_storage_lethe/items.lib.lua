@@ -7,23 +7,27 @@
 --                 has its own clock, and its timestamps never fall.
 --   with          the contact; in a room, the kind of stanza
 --   key           only if the caller chose it. Other keys are SEQ.CLIENT_MSG_NO: easy to find, and not predictable.
---   written_us    only if an earlier account had the sender's name: when the message reached Prosody. The times of
---                 Prosody 0.12 are whole seconds, which cannot tell the two authors apart.
+--   written_us    only if an earlier account had the sender's name: when the message reached Prosody. So no clock is
+--                 needed to tell the messages of a deleted account, which lack it, from those of the next one.
 --   owner         only if the id of the channel has a hash of the owner
 local json = require "util.json"
+local sha256 = require "util.hashes".sha256
 local st = require "util.stanza"
 local xml = require "util.xml"
 
 local Deletions = module:require "deletions"
 
-local CLIENT_MSG_NO_LENGTH = 24
+local RANDOM_BYTES = 12
+local TAG_DIGITS = 6
 local LATEST_TIME = 253402300799 -- the end of the year 9999
 local LARGE_XML_BYTES = 64 * 1024
 local NEEDLESS_ESCAPES = { ["&apos;"] = "'", ["&quot;"] = '"', ["&gt;"] = ">" }
 
+local random_id = require "util.id".custom(RANDOM_BYTES)
+
 local Items = {
     EARLIEST_TIME = 100000000, -- Lethe takes no timestamp before this second, which is in 1973
-    new_client_msg_no = require "util.id".custom(CLIENT_MSG_NO_LENGTH * 3 // 4), -- bytes, which it encodes in base64
+    PLACEHOLDER = "deleted", -- a payload that is no item
 }
 
 -- The timestamp of Lethe that is closest to a time in seconds.
@@ -60,10 +64,23 @@ function Items.generated_key(seq, client_msg_no)
     return ("%d.%s"):format(seq, client_msg_no)
 end
 
--- The seq that a generated key has, or nil. A caller can choose a key of the same form.
-function Items.seq_in(key)
+local function tag_of(channel)
+    return sha256(channel.path, true):sub(1, TAG_DIGITS)
+end
+
+-- It begins with a hash of the channel. An export and an import can take a key to another one, where its seq is wrong.
+function Items.new_client_msg_no(channel)
+    return tag_of(channel) .. random_id()
+end
+
+-- Returns the seq that a generated key has, or nil; and whether the key was generated for this channel. A caller can
+-- choose a key of the same form.
+function Items.seq_in(key, channel)
     local digits, client_msg_no = key:match("^([1-9]%d*)%.(.*)$")
-    return digits and #digits <= 15 and #client_msg_no == CLIENT_MSG_NO_LENGTH and tonumber(digits) or nil
+    if not digits or #digits > 15 then
+        return nil
+    end
+    return tonumber(digits), channel ~= nil and client_msg_no:sub(1, TAG_DIGITS) == tag_of(channel)
 end
 
 -- Returns { seq, version, sender, key, when, with, payload, is_changed }, or nil if another program has sent the
@@ -87,10 +104,15 @@ function Items.from_message(message, new_payload)
     }
 end
 
--- Who has written an item, and when; see deletions.lib.lua.
+-- Notes in a new payload that its sender is a later owner of a name. when: the time at which it was written.
+function Items.note_later_owner(payload, sender, when)
+    payload.written_us = Deletions.has_had_owner(sender) and Items.microseconds(when) or nil
+end
+
+-- The mark of an item; see deletions.lib.lua.
 function Items.mark(item)
     local written_us = item.payload.written_us
-    return { sender = item.sender, when = type(written_us) == "number" and written_us / 1e6 or item.when }
+    return { sender = item.sender, when = type(written_us) == "number" and written_us / 1e6 or -math.huge }
 end
 
 -- Returns the value of an item, or nil and a text.

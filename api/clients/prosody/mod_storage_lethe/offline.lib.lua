@@ -19,8 +19,18 @@ local function in_background(action)
     async.runner():run(action)
 end
 
-local function is_connected(session)
-    return prosody.full_sessions[session.full_jid] == session and not session.destroyed
+local function takes_messages(session)
+    local is_connected = prosody.full_sessions[session.full_jid] == session and not session.destroyed
+    return is_connected and session.presence and session.lethe_takes_offline_messages
+end
+
+-- Returns whether the session has taken the item.
+local function send_with_delay(session, item)
+    if not st.is_stanza(item.value) then
+        return true
+    end
+    local delay = { xmlns = "urn:xmpp:delay", from = module.host, stamp = datetime.datetime(item.when // 1) }
+    return session.send(item.value:reset():tag("delay", delay):up())
 end
 
 local Offline = {}
@@ -40,18 +50,18 @@ function Offline:deliver_batch(session)
             break
         end
     end
-    if #items == 0 or not is_connected(session) or not session.presence then
+    if not takes_messages(session) then
         return false
     end
 
-    for _, item in ipairs(items) do
-        if st.is_stanza(item.value) then
-            local delay = { xmlns = "urn:xmpp:delay", from = module.host, stamp = datetime.datetime(item.when // 1) }
-            session.send(item.value:reset():tag("delay", delay):up())
-        end
+    local delivered = 0
+    while items[delivered + 1] and send_with_delay(session, items[delivered + 1]) do
+        delivered = delivered + 1
     end
-    archive.floors:delete_up_to(view.channel, items[#items].seq)
-    return #items == BATCH
+    if delivered > 0 then
+        archive.floors:delete_up_to(view.channel, items[delivered].seq)
+    end
+    return delivered == BATCH
 end
 
 -- Tries until the messages are delivered, or the session has ended. Then it calls `done`, if that is given.
@@ -70,7 +80,7 @@ function Offline:deliver(session, done)
         if done then
             done()
         end
-        while not is_delivered and is_connected(session) do
+        while not is_delivered and takes_messages(session) do
             archive.cluster.sleep(RETRY_PAUSE)
             is_delivered = archive.cluster.try(deliver_all)
         end
@@ -98,37 +108,46 @@ end
 function Offline:deliver_if_online(username)
     local user = prosody.bare_sessions[username .. "@" .. module.host]
     for _, session in pairs(user and user.sessions or {}) do
-        if session.lethe_takes_offline_messages and session.presence and (session.priority or 0) >= 0 then
+        if takes_messages(session) and (session.priority or 0) >= 0 then
             return self:deliver(session)
         end
     end
 end
 
--- A timer of mod_smacks hands over all messages that a lost client has not acknowledged. A timer cannot be suspended,
--- so they are stored in the background, and a sender gets the error later.
-function Offline:store_later(username, stanza)
+-- For a caller that must not wait. The sender gets the error later.
+function Offline:store_in_background(username, stanza)
     in_background(function()
-        if not self.archive:append(username, nil, stanza, os.time(), "") then
+        local key, code = self.archive:append(username, nil, stanza, os.time(), "")
+        if not key and code ~= "archive-deleted" and code ~= "author-deleted" then
             module:send(st.error_reply(stanza, "cancel", "recipient-unavailable"))
         end
     end)
 end
 
-function Offline:add_hooks()
-    module:hook_global("server-stopping", function()
-        self.is_stopping = true -- work in the background may never end now
-    end, math.huge)
+-- Returns true if it has taken the message. Otherwise mod_offline stores it, and its sender waits for that.
+function Offline:on_message(username, origin, stanza)
+    -- When a session ends, mod_smacks hands back all that the client has not acknowledged. The session must not get it
+    -- again.
+    local is_recipient = origin.username == username and origin.host == module.host
+    local is_handed_back = is_recipient and stanza.attr.from ~= origin.full_jid
+    if is_handed_back then
+        origin.lethe_takes_offline_messages = nil
+    end
 
+    if is_handed_back or not self.archive.cluster.can_suspend() then
+        self:store_in_background(username, stanza)
+        return true
+    end
+end
+
+function Offline:add_hooks()
     -- Both hooks come after those that hold messages back, such as that of mod_mam (0), and before mod_offline (-1).
     module:hook("message/offline/broadcast", function(event)
         self:deliver_at_login(event.origin)
         return true
     end, -0.5)
     module:hook("message/offline/handle", function(event)
-        if not self.archive.cluster.can_suspend() and not self.is_stopping then
-            self:store_later(event.username, event.stanza)
-            return true
-        end
+        return self:on_message(event.username, event.origin, event.stanza)
     end, -0.5)
 end
 

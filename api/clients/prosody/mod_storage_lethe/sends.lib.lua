@@ -11,25 +11,24 @@ local timers = require "util.timer"
 local Deletions = module:require "deletions"
 local Items = module:require "items"
 
-local PLACEHOLDER = "deleted"
 local CLOCK_MARGIN = 60 -- seconds; an item that is older has not just arrived
 local OPEN_AFTER_FAILURE = 86400 -- seconds
 
 -- One for all hosts. It outlives a reload of the module, because the open stores refer to it.
 local shared = module:shared("/*/storage_lethe/sends")
 shared.open = shared.open or {} -- for each client_msg_no: { path, from_uid, mark, was_attempted, is_cancelled }
-shared.turns = shared.turns or {} -- for each channel that is busy, the sessions that wait
+shared.turns = shared.turns or {} -- for each busy channel: the sessions that wait, and the `thread` that has the turn
 
 local Sends = {}
 
 -- Runs an action after those of the same channel that suspended sessions have begun. A room sends a message when it has
 -- stored it, so its occupants and its archive get the same order.
 function Sends.in_turn(cluster, channel, action)
-    if not cluster.can_suspend() then
+    local waiting = shared.turns[channel.path]
+    if not cluster.can_suspend() or waiting and waiting.thread == coroutine.running() then
         return action()
     end
 
-    local waiting = shared.turns[channel.path]
     if waiting then
         local wait, done = async.waiter()
         table.insert(waiting, done)
@@ -39,7 +38,9 @@ function Sends.in_turn(cluster, channel, action)
         shared.turns[channel.path] = waiting
     end
 
+    waiting.thread = coroutine.running()
     local ok, result = pcall(action)
+    waiting.thread = nil
     local wake_next = table.remove(waiting, 1)
     if wake_next then
         timers.add_task(0, function()
@@ -52,6 +53,10 @@ function Sends.in_turn(cluster, channel, action)
         error(result, 0)
     end
     return result
+end
+
+function Sends.are_under_way()
+    return next(shared.turns) ~= nil
 end
 
 -- Stops the open sends that a function selects. Returns a list of those that may still arrive, which can be saved.
@@ -71,8 +76,8 @@ end
 -- When this returns, Lethe stores no more of the sends that `cancel` has listed.
 function Sends.settle(cluster, unsettled)
     for _, send in ipairs(unsettled) do
-        local placeholder = { from_uid = send.from_uid, client_msg_no = send.client_msg_no, payload = PLACEHOLDER }
-        local ok, problem = cluster.try(cluster.call, cluster, "POST", send.path .. "/messages", placeholder)
+        local message = { from_uid = send.from_uid, client_msg_no = send.client_msg_no, payload = Items.PLACEHOLDER }
+        local ok, problem = cluster.try(cluster.call, cluster, "POST", send.path .. "/messages", message)
         if not ok and problem.code ~= "client_msg_no_reused" and problem.code ~= "user_blocked" then
             error(problem)
         end
@@ -95,7 +100,7 @@ local function post(cluster, send, message, when)
         if not send.was_attempted then
             fail_if_deleted(cluster, send)
         elseif send.is_cancelled or Deletions.covers(send.mark) then
-            message.payload = PLACEHOLDER
+            message.payload = Items.PLACEHOLDER
         end
         send.was_attempted = true
         return message

@@ -2,6 +2,7 @@
 -- Knows where each host keeps its messages. A certificate must not be saved while some are where no erasure looks.
 local configmanager = require "core.configmanager"
 local modulemanager = require "core.modulemanager"
+local storagemanager = require "core.storagemanager"
 
 -- For each host and store that a module has opened in Lethe, the `reach` of its settings.
 local opened = module:shared("/*/storage_lethe/opened")
@@ -37,12 +38,55 @@ local function misplacement(host, store)
     if store == "muc_log" and not is_enabled(host, "muc_mam") then
         return ("the rooms of %s, which keep their history themselves; enable muc_mam"):format(host)
     elseif driver_of(host, store) ~= "lethe" then
-        return ("the store '%s' of %s, which is in '%s'; add %s = \"lethe\" to the option 'storage'")
+        return ("the store '%s' of %s, which is in '%s'; add %s = \"lethe\" to the option 'storage', and import")
             :format(store, host, driver_of(host, store), store)
     end
 end
 
 local Stores = {}
+
+---- Other storage modules ---------------------------------------------------------------------------------------------
+
+-- Opens the storage modules that a host can have used before Lethe, and the notes of imports from them.
+function Stores.open_others(host)
+    local others = { drivers = {}, imports = storagemanager.open(host, "lethe_imports") }
+    local has_sql = configmanager.get(host, "sql") or configmanager.get(host, "default_storage") == "sql"
+    for _, name in ipairs({ "internal", has_sql and "sql" or nil }) do
+        others.drivers[name] = storagemanager.load_driver(host, name) or false
+    end
+    return others
+end
+
+-- is_imported: whether Lethe has got all that a storage module has in a store.
+function Stores.note_import(others, store, driver, is_imported)
+    local imports = others.imports:get(nil) or {}
+    imports[driver .. "/" .. store] = is_imported or nil
+    return others.imports:set(nil, imports)
+end
+
+local function may_have_messages(driver, store)
+    local ok, has_owner = pcall(function()
+        local next_owner, state, first = driver:open(store, "archive"):users()
+        return next_owner(state, first) ~= nil
+    end)
+    return not ok or has_owner
+end
+
+-- Describes each store of a host that is in Lethe, while another storage module has messages that were not imported.
+function Stores.not_imported(host, others)
+    local imports, texts = others.imports:get(nil) or {}, {}
+    for _, store in ipairs(message_stores(host)) do
+        for name, driver in pairs(driver_of(host, store) == "lethe" and others.drivers or {}) do
+            if not imports[name .. "/" .. store] and may_have_messages(driver, store) then
+                texts[#texts + 1] = ("the messages that '%s' has in the store '%s' of %s; import or remove them")
+                    :format(name, store, host)
+            end
+        end
+    end
+    return texts
+end
+
+---- The configuration -------------------------------------------------------------------------------------------------
 
 function Stores.note_open(host, store, settings)
     opened[host] = opened[host] or {}
@@ -83,7 +127,11 @@ end
 -- configuration is no proof, because a module keeps its old store until it is loaded again.
 function Stores.out_of_reach(host, settings)
     local texts = Stores.elsewhere(host)
-    for _, store in ipairs(#texts == 0 and message_stores(host) or {}) do
+    if #texts > 0 then
+        return texts
+    end
+
+    for _, store in ipairs(message_stores(host)) do
         local reach = opened[host] and opened[host][store]
         if not reach then
             texts[#texts + 1] = ("the store '%s' of %s, which is not open in Lethe; restart Prosody")
@@ -93,7 +141,7 @@ function Stores.out_of_reach(host, settings)
                 :format(store, host)
         end
     end
-    return texts
+    return #texts > 0 and texts or Stores.not_imported(host, Stores.open_others(host))
 end
 
 return Stores

@@ -353,6 +353,16 @@ function View:exact_bound(key)
     return self:item(key).seq
 end
 
+-- The key of a deleted item still has its seq. Returns nil if it may have been generated for another channel.
+function View:seq_of_gone_item(key, state)
+    local seq, is_own = Items.seq_in(key, self.channel)
+    if not seq or seq > state.last_seq or state.import_position and not is_own then
+        return nil
+    end
+    local message = self:messages({ seq })[seq]
+    return not (message and self:item_of(message)) and seq or nil
+end
+
 -- Returns the seq from which a client continues, or nil for no bound. The client's last message may be gone, for
 -- example with its author. It must get the later ones all the same.
 function View:cursor_bound(key)
@@ -361,15 +371,11 @@ function View:cursor_bound(key)
         return found[1].seq
     end
 
-    -- The key of a deleted message still has its seq. If another message is there, the key is not from this channel.
-    local state, seq = self:state(), Items.seq_in(key)
-    if seq then
-        local message = self:messages({ seq })[seq]
-        seq = seq <= state.last_seq and not (message and self:item_of(message)) and seq or nil
-    end
+    local state = self:state()
+    local seq = self:seq_of_gone_item(key, state)
 
-    -- A caller or an import can give any key to an item. Only an import can put it before the seq that the key has.
-    self:search(missing, found, not state.import_position and seq or 0)
+    -- A caller or an import can give any key to an item, but only after the message that had it first.
+    self:search(missing, found, seq or 0)
     if found[1] then
         return found[1].seq
     elseif seq or state.import_position then
