@@ -1,23 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """What Prosody has deleted is never served again, and nothing else is deleted: under a hold, and while Lethe is slow or
 down. history.py draws such cases at random. These are the ones that need an exact order. run.py runs them."""
+import hashlib
+import re
 import time
 
 from tests.lib import PATIENCE, check, equal, wait_until
 
 from .client import Client, destroy_xml, message_xml
+from .reads import stored
 from .server import HOST, ROOMS
-from .site import control, erasure_files, wait_for_certificates, wait_for_count, wait_for_log
-from .user import ROOM, Phone
+from .site import control, erasure_files, wait_for_certificates, wait_for_count, wait_for_log, waiting_deletes
+from .user import ROOM
 
 ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
 ROOM_LOG = f"{ROOMS}/team/muc_log"
 NO_TOMBSTONES = "muc_tombstones = false\n"
-
-
-def wait_for_texts(client, texts):
-    wait_until(lambda: len(client.texts()) >= len(texts), PATIENCE, f"{client.name} gets {texts}")
-    equal(client.texts(), texts, f"what {client.name} has received")
 
 
 def test_the_next_owners_of_a_held_room_and_account_start_empty_and_keep_their_messages(site):
@@ -104,13 +102,12 @@ def test_a_floor_does_not_hide_the_messages_of_another_cluster(site):
         wait_for_log(prosody, "A legal hold in Lethe keeps")
 
     # To Prosody, a channel that is shorter than its floor looks like that of a new cluster.
-    (record,) = prosody.data.glob("*/lethe_floors/*.dat")
-    check('["floor"] = 1;' in record.read_text(), record.read_text())
+    (record,) = waiting_deletes(prosody)
     record.write_text(record.read_text().replace('["floor"] = 1;', '["floor"] = 100;'))
     with prosody, Client(prosody, "ann") as ann:
         ann.join(ROOM)
         equal(ann.archived(ROOM), [], "the archive")
-        check(record.exists(), "the floor is gone, although Lethe has not deleted its messages")
+        check("100" in record.read_text(), "the floor is gone, although Lethe has not deleted its messages")
         ann.send(ROOM, "new")
         equal(ann.archived(ROOM)[-1], "new", "the last message")
 
@@ -130,52 +127,33 @@ def test_the_end_of_an_empty_room_reaches_the_delete_log(site):
         wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
 
 
-def test_offline_messages_are_delivered_once_under_a_hold(site):
+def test_an_ended_room_stays_hidden_when_its_messages_return(site):
+    """As after a restore from an older backup. Here they come from the channel of a second server, which has the same
+    records, but has deleted nothing."""
+    restored, prosody = site.prosody(NO_TOMBSTONES), site.prosody(NO_TOMBSTONES)
+    for server in (restored, prosody):
+        with server, Client(server, "ann") as ann:
+            ann.join(ROOM)
+            ann.send(ROOM, "private")
+            if server is prosody:
+                ann.ask(destroy_xml(ROOM))
+                wait_until(lambda: not waiting_deletes(prosody), PATIENCE, "Lethe deletes", ignore=FileNotFoundError)
+
+    (record,) = prosody.data.glob("*/lethe_floors/*.dat")
+    check("team" not in record.read_text(), "the record has the name of the room")
+    key = hashlib.sha256(re.sub("%2F", "%2f", site.channel_path(restored, ROOM_LOG)).encode()).hexdigest()[:32]
+    copy = restored.data / record.relative_to(prosody.data).with_name(f"%40{key}.dat")
+    copy.parent.mkdir()
+    copy.write_text(record.read_text())
+    with restored, Client(restored, "cy") as cy:
+        cy.join(ROOM, history=5)
+        cy.send(ROOM, "new")
+        equal((cy.texts(), cy.archived(ROOM)), (["new"], ["new"]), "what the next owner sees")
+
+
+def test_a_held_message_of_a_deleted_author_is_hidden_whatever_its_time(site):
     prosody = site.prosody()
-    with site.hold(prosody, ""), prosody, Client(prosody, "ann") as ann:
-        for text in ("first", "second"):
-            ann.send(BOB, text)
-            with Client(prosody, "bob") as bob:
-                wait_for_texts(bob, [text])
-
-
-def test_a_login_that_is_given_up_leaves_the_offline_messages_to_the_next_one(site):
-    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "ann") as ann:
-        ann.send(BOB, "hello")
-        with network.frozen():
-            impatient = Client(prosody, "bob")
-            impatient.begin("<presence/>")
-            bob = Client(prosody, "bob")  # replaces the session with the same resource
-            bob.begin("<presence/>")
-            impatient.close()
-        wait_for_texts(bob, ["hello"])
-        bob.close()
-
-
-def test_offline_messages_follow_a_login_during_an_outage(site):
-    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "ann") as ann:
-        ann.send(BOB, "hello")
-        with network.down():
-            bob = Client(prosody, "bob")
-            bob.ask("<presence/>")
-        wait_for_texts(bob, ["hello"])
-        bob.close()
-
-
-def test_a_timer_does_not_stop_the_server_while_lethe_is_silent(site):
-    """No clock is needed: the timers must end while the nodes are still silent, long before a request gives up."""
-    with site.network() as network, site.prosody(network.option + "smacks_hibernation_time = 1") as prosody:
-        texts = [f"unacknowledged {number}" for number in range(20)]
-        with Client(prosody, "ann") as ann:
-            phone = Phone(prosody, "bob")
-            for text in texts:
-                ann.send(BOB, text)
-
-            with network.frozen():
-                phone.socket.close()
-                control(prosody, "append_from_timer", 100)
-                wait_for_log(prosody, "The timer has ended")
-                wait_for_log(prosody, "Hibernating too long")
-                ann.ask()
-            with Client(prosody, "bob") as bob:
-                wait_for_texts(bob, texts)
+    site.store(prosody, f"{HOST}/bob/archive", [stored("fast", int(time.time()) - 5, clock_error=3600)])
+    with site.hold(prosody, ""), prosody, Client(prosody, "bob") as bob:
+        control(prosody, "delete", "ann")
+        equal(bob.archived(), [], "the archive")

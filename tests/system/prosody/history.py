@@ -17,7 +17,7 @@ from tests.lib import PATIENCE, Runner, check, equal, happens, wait_until
 
 from .client import MUC, Client, destroy_xml, error_of, form, message_xml
 from .server import HOST, ROOMS
-from .site import control, new_site
+from .site import control, new_site, waiting_deletes
 
 NAMES = ("ann", "bob", "cy", "dee")
 DEVICES = ("phone", "desk")
@@ -374,7 +374,7 @@ class History:
 
     def compare_what_is_stored(self):
         """In the end, Lethe has done every delete, with no further request from a user."""
-        wait_until(lambda: not any(self.lethe.data.glob("*/lethe_floors/*.dat")), PATIENCE, "no delete waits")
+        wait_until(lambda: not waiting_deletes(self.lethe), PATIENCE, "no delete waits", ignore=FileNotFoundError)
         with contextlib.closing(sqlite3.connect(self.servers[0].data / "archives.sqlite")) as database:
             name = "host || '/' || user || '/' || store"
             rows = database.execute(f"SELECT {name}, count(*) FROM prosodyarchive GROUP BY 1")

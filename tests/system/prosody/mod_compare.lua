@@ -91,11 +91,11 @@ function Comparison:key(owner)
     return recent or pick({ "unknown", "1.unknown", "0.", "9e99." })
 end
 
--- Like key, but not one that Lethe has generated for an item that is gone. With those it differs on purpose, which
--- history.py tests.
+-- Like key, but not one that begins with a seq and has no item. With those Lethe differs on purpose, which history.py
+-- and reads.py test.
 function Comparison:cursor(owner)
     local key = self:key(owner)
-    return (not self.is_generated[key] or self.sql:get(owner, key)) and key or nil
+    return (not key:find("^[1-9]%d*%.") or self.sql:get(owner, key)) and key or nil
 end
 
 function Comparison:time()
@@ -122,7 +122,6 @@ function Comparison:append(owner, value, when)
     assert(key == (chosen or key))
     assert(self.sql:append(owner, key, value, when, with))
     table.insert(self.keys[owner or ""], key)
-    self.is_generated[key] = self.is_generated[key] or not chosen
 end
 
 function Comparison:find(owner, query)
@@ -212,7 +211,7 @@ end
 function module.command(arguments)
     math.randomseed(tonumber(arguments[1]))
     storagemanager.initialize_host(HOST)
-    local self = setmetatable({ keys = {}, is_generated = {}, clock = BEGIN }, Comparison)
+    local self = setmetatable({ keys = {}, clock = BEGIN }, Comparison)
     for _, owner in ipairs(OWNERS) do
         self.keys[owner or ""] = {}
     end

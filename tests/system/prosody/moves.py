@@ -84,6 +84,11 @@ def test_an_import_goes_on_after_a_damaged_row(site):
     code, output = copy(prosody, "import", "sql")
     check(code == 1 and "2 messages copied" in output and "the item number 2 of" in output, output)
 
+    # The repair moves the import position of the last item.
+    with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
+        database.execute("UPDATE prosodyarchive SET value = '<message/>'")
+    check("0 messages copied" in copy(prosody, "import", "sql")[1], "a message was copied again")
+
 
 def test_an_import_says_what_it_has_put_late(site):
     prosody = site.prosody()
@@ -95,7 +100,6 @@ def test_an_import_says_what_it_has_put_late(site):
 
 
 def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
-    """The first two are named by the import too. A reload of the configuration does not move a store."""
     old_name = 'archive_store = "archive2"\n'
     prosody = site.prosody(old_name)
     config = prosody.folder / "prosody.cfg.lua"
@@ -103,22 +107,37 @@ def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
     code, output = copy(prosody, "import", "internal")
     check(code == 1 and f"'archive2' of {HOST}" in output and f"'muc_log' of {ROOMS}" in output, output)
 
+    # A reload of the configuration does not move a store.
     with prosody:
-        with Client(prosody, "ann") as ann:
-            ann.send(BOB, "ERASED")
-        with Client(prosody, "cy") as cy:
-            cy.send(BOB, "kept")
+        with Client(prosody, "cy") as cy, Client(prosody, "ann") as ann:
+            for user, text in ((cy, "kept"), (ann, "ERASED")):
+                user.join(ROOM)
+                user.send(ROOM, text)
+                user.send(BOB, text)
         moved = 'storage = { archive2 = "lethe", muc_log = "lethe", offline = "lethe" }\n'
         prosody.configure(site.options(prosody) + old_name + moved)
         prosody.ctl("shell", "config", "reload")
         control(prosody, "delete", "ann")
         wait_until(lambda: prosody.log().count("is not open in Lethe") == 2, PATIENCE, "both jobs say what is wrong")
+
+    # Neither does a restart.
+    with prosody:
+        wait_until(lambda: prosody.log().count("import or remove") == 2, PATIENCE, "both jobs miss the import")
     equal(erasure_files(prosody, "*.json"), [], "the certificates")
 
-    prosody.ctl("mod_storage_lethe", "import", "internal")
-    with prosody, Client(prosody, "bob") as bob:
-        wait_for_certificates(prosody, 2)
-        equal(bob.archived(), ["kept"], "Bob's archive")
+    # The second import comes when no pending file names Ann any more.
+    for _ in range(2):
+        prosody.ctl("mod_storage_lethe", "import", "internal")
+        with prosody, contextlib.closing(Client(prosody, "bob")) as bob:
+            wait_for_certificates(prosody, 2)
+            equal((bob.archived(), bob.archived(ROOM)), (["kept"], ["kept"]), "the archives")
+
+
+def test_an_import_names_the_storage_that_it_has_not_read(site):
+    prosody = site.prosody(SQL_FILE)
+    write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[1])
+    code, output = copy(prosody, "import", "sql")
+    check(code == 1 and f"that 'internal' has in the store 'muc_log' of {ROOMS}" in output, output)
 
 
 def read_all(prosody):
@@ -151,9 +170,10 @@ def test_a_server_moves_out_with_what_its_users_can_read(site):
         for destination in ("internal", "internal", "sql", "sql"):
             check("The export is complete" in prosody.ctl("mod_storage_lethe", "export", destination), "not complete")
 
-        # The way back in finds all that it was given.
-        output = prosody.ctl("mod_storage_lethe", "import", "sql")
-        equal(set(re.findall(r"(\d+) messages copied", output)), {"0"}, output)
+    # The way back in adds nothing, also not what Lethe has deleted since.
+    site.cluster.node(1).insist("DELETE", site.channel_path(prosody, f"{ROOMS}/team/muc_log") + "/messages/1")
+    output = copy(prosody, "import", "sql")[1]
+    equal(set(re.findall(r"(\d+) messages copied", output)), {"0"}, output)
 
     equal(prosody.files_with("ERASED"), [], "the files with erased texts")
     for storage in ("internal", "sql"):

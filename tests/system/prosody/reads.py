@@ -63,12 +63,13 @@ def test_a_query_by_time_finds_what_was_stored_with_a_fast_clock(site):
 
 def test_a_client_continues_from_a_message_that_is_gone(site):
     begin = int(time.time()) - 1000
-    with site.prosody() as prosody, Client(prosody, "bob") as bob:
+    with site.prosody() as prosody, Client(prosody, "ann") as ann, Client(prosody, "bob") as bob:
         equal(bob.archived(after="unknown"), "item-not-found", "after an id that never existed")
         equal(bob.archived(after=f"7.{'x' * 24}"), "item-not-found", "after an id of another cluster")
 
         site.store(prosody, BOBS_ARCHIVE, [stored(n, begin + n, key=f"old-{n}") for n in range(3)])
-        site.store(prosody, BOBS_ARCHIVE, [stored(n, begin + n) for n in range(3, 6)])
+        for text in "345":
+            ann.send(BOB, text)
         ids = bob.query().ids
         path = site.channel_path(prosody, BOBS_ARCHIVE) + "/deletes"
         site.cluster.node(1).insist("POST", path, {"seqs": [2, 5]}, expect=200)
@@ -76,6 +77,7 @@ def test_a_client_continues_from_a_message_that_is_gone(site):
         equal(bob.archived(after=ids[4]), ["5"], "after a deleted message")
         equal(bob.archived(before=ids[4]), ["0", "2", "3"], "before it")
         equal(bob.archived(after=ids[1]), ["0", "2", "3", "5"], "after a deleted message that was imported")
+        equal(bob.archived(after=f"5.{'x' * 22}"), ["0", "2", "3", "5"], "after one that another channel has generated")
 
 
 def test_a_broken_message_does_not_end_a_page(site):

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.lib import PATIENCE, ROOT, Runner, check, equal, run, tests_in, wait_until
 from tests.system.proxy.run import MAKE_CERTS
 
-from . import deletes, moves, reads
+from . import deletes, moves, reads, sessions
 from .client import Client
 from .history import compare_history
 from .moves import write_archive
@@ -381,6 +381,6 @@ def test_an_account_that_is_deleted_during_a_misconfiguration_is_erased_later(si
 
 
 if __name__ == "__main__":
-    ALL = tests_in({**globals(), **vars(deletes), **vars(reads), **vars(moves)})
+    ALL = tests_in({**globals(), **vars(deletes), **vars(sessions), **vars(reads), **vars(moves)})
     TESTS = {name: test for name, test in ALL.items() if IS_FULL or sys.argv[1:] or name not in SLOW}
     sys.exit(Runner(sys.argv[1:]).run_all(TESTS, new_site).finish())

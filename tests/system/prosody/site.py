@@ -28,6 +28,11 @@ def erasure_files(prosody, pattern):
     return sorted((prosody.data / "lethe-erasures" / HOST).glob(pattern))
 
 
+def waiting_deletes(prosody):
+    """The files of the deletes that Lethe has not done yet."""
+    return [path for path in prosody.data.glob("*/lethe_floors/*.dat") if "done_at" not in path.read_text()]
+
+
 def wait_for_certificates(prosody, count):
     wait_until(
         lambda: len(erasure_files(prosody, "*.json")) == count and not erasure_files(prosody, "*.pending"),
