@@ -10,11 +10,9 @@
  * channel, and stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can
  * the whole import.
  *
- * A line that fails is reported, and the import goes on. The line keeps its import position, so the lines after it have
- * the same positions once it is corrected, and are not stored again. There are three exceptions:
- * - A line with a seq stops its channel, because a seq must be the next one.
- * - A line stops its channel if it can succeed later without a change, for example with another token.
- * - A line whose channel is unknown has no import position. Later lines wait while their own depends on it.
+ * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
+ * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, the
+ * import goes on, but keeps back the lines that a correction would make new again (track_stray_line in import_input.c).
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *
@@ -123,6 +121,7 @@ static int run(struct import *import)
     map_free(import->targets, free_target);
     map_free(import->blocks, NULL);
     free_settings(&import->settings);
+    free(import->strays.lines);
     buf_done(&import->text);
     return code;
 }

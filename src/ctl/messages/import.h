@@ -63,9 +63,11 @@ struct import_target {
     uint64_t last_line;                          /* the number of its last line with a message or a hole */
     struct waiting_line *waiting, *last_waiting; /* owned */
     bool has_begun;                              /* `waiting` has been flushed once */
+    uint64_t first_ms;                           /* its first timestamp; 0: none yet */
     /* The number of a failed line whose channel is unknown, and on which import_position depends. 0: none. */
     uint64_t stray_line;
-    bool is_stopped; /* the lines after stray_line could not wait any longer, so no further lines are sent */
+    uint64_t stray_ms; /* the latest time that such a line can have in this channel; 0: not known yet */
+    bool is_stopped;   /* the lines after stray_line could not wait any longer, so no further lines are sent */
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
     struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
@@ -128,14 +130,18 @@ struct import {
     struct client_progress progress;
     /* Used only by the main thread: */
     FILE *in;
-    uint64_t line, bytes;              /* read so far */
-    struct map *targets;               /* owned; type and id -> struct import_target */
-    struct import_target *last_target; /* head of the list of all targets */
-    const struct ctl_channel *fixed;   /* the channel given by --channel, or NULL */
-    struct map *blocks;                /* owned; in a dry run, the blocked users */
+    uint64_t line, bytes;                             /* read so far */
+    struct map *targets;                              /* owned; type and id -> struct import_target */
+    struct import_target *first_target, *last_target; /* all targets, in the order of the input */
+    const struct ctl_channel *fixed;                  /* the channel given by --channel, or NULL */
+    struct map *blocks;                               /* owned; in a dry run, the blocked users */
     size_t waiting_bytes;
     struct deferred_settings settings;
-    uint64_t stray_line; /* the last failed line whose channel is unknown; 0: none */
+    struct {
+        uint64_t *lines; /* owned; the failed lines whose channel is unknown */
+        uint32_t count, capacity;
+    } strays;
+    uint64_t last_sent_line; /* the last line without a seq that was given to a worker */
     /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stray_line), and that are
      * not reported yet. start 0: none. */
     struct range unsent;

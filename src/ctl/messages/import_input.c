@@ -16,9 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A time that is this far ahead is a mistake that no repetition of the import will outlive. */
-static const uint64_t FAR_FUTURE_MS = UINT64_C(10) * 365 * 24 * 3600 * 1000;
-
 /* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
  * batch. Returns false if the import has stopped. */
 static bool hand_over(struct import *import, struct import_worker *worker)
@@ -71,7 +68,10 @@ static struct import_target *target_of(struct import *import, const struct jvalu
         memcpy(target->id, channel.id.data, channel.id.len);
         target->channel = (struct ctl_channel){channel.type, target->id};
         target->worker = &import->workers[map_count(import->targets) % import->workers_count];
-        target->next = import->last_target;
+        if (import->first_target == NULL)
+            import->first_target = target;
+        else
+            import->last_target->next = target;
         import->last_target = target;
         map_put(import->targets, bytes_of(key, 1 + channel.id.len), target);
     }
@@ -158,6 +158,9 @@ static bool add_item(struct import *import, struct import_item item, struct byte
     buf_append_string(&batch->text, "}\n");
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
+
+    if (!import_has_seq(&item))
+        import->last_sent_line = MAX(import->last_sent_line, item.line);
     return true;
 }
 
@@ -172,7 +175,7 @@ static bool add_waiting(struct import *import, struct import_target *target)
     while (target->waiting != NULL) {
         struct waiting_line *one = target->waiting;
         if (one->item.is_retimed && one->item.time_ms == 0)
-            one->item.time_ms = target->import_position.time_ms;
+            one->item.time_ms = target->first_ms;
         if (target->is_stopped && one->item.line > target->stray_line)
             leave_unsent(import, &one->item);
         else
@@ -217,14 +220,15 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (has_time)
         item->time_ms = read_time(time);
 
-    /* A time in the future fails. One in the near future still counts: otherwise the later lines would be stored now,
-     * and again with other positions when that time has come. A dry run judges them as if it had been corrected. */
-    bool is_ignored = item->time_ms > clock_wall_ms() + (import_is_dry_run(import) ? 0 : FAR_FUTURE_MS);
+    /* A dry run reports a time in the future, and judges the later lines as if it had been corrected. */
+    bool is_ignored = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
     if (item->time_ms > reached->time_ms && !is_ignored)
         *reached = (struct import_position){item->time_ms, 0};
     if (!item->is_hole)
         reached->count++;
     item->import_position = *reached;
+    if (item->target->first_ms == 0)
+        item->target->first_ms = reached->time_ms;
 
     bool needs_time = !has_time && !item->is_hole;
     bool goes_back_in_time = item->time_ms != 0 && item->time_ms < reached->time_ms;
@@ -254,14 +258,25 @@ static bool is_sender_blocked(const struct import *import, const struct jvalue *
 }
 
 /* A stray line is a failed line whose channel is unknown. If it is of this channel and is corrected, the lines after it
- * count one more until the time advances, and the last of them would be stored again. Notes whether the current line
- * is such a one. before_ms: the time of the channel's import position before this line. */
-static void track_stray_line(const struct import *import, struct import_target *target, uint64_t before_ms)
+ * count one more until the time passes its own, and the last of them would be stored again. Its own time is at most
+ * that of the next line that has one. Notes whether the position of item depends on a stray line in this way. */
+static void track_stray_line(const struct import *import, const struct import_item *item)
 {
-    if (target->import_position.time_ms > before_ms)
+    struct import_target *target = item->target;
+    uint64_t stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
+    if (stray_line > target->last_line) {
+        target->stray_ms = 0;
+        if (target->stray_line == 0)
+            target->stray_line = stray_line;
+    }
+
+    /* With --channel, the stray line is known to be of this channel, and stops it like any failed line. */
+    if (item->is_retimed || import->fixed != NULL)
+        return;
+    if (target->stray_ms == 0)
+        target->stray_ms = item->time_ms;
+    else if (item->time_ms > target->stray_ms)
         target->stray_line = 0;
-    else if (target->stray_line == 0 && import->stray_line > target->last_line)
-        target->stray_line = import->stray_line;
 }
 
 /* Whether the lines of this channel are kept back until one has a later timestamp: because they need that timestamp,
@@ -282,10 +297,9 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
         return true;
     }
 
-    uint64_t before_ms = target->import_position.time_ms;
     set_import_position(import, line, &item);
     if (!import_has_seq(&item) && !import_is_dry_run(import))
-        track_stray_line(import, target, before_ms);
+        track_stray_line(import, &item);
     target->last_line = item.line;
 
     item.fingerprint = import_fingerprint(line, &import->arena);
@@ -309,8 +323,11 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
 /* Reports that the current line is invalid. target: its channel, or NULL if that is unknown. */
 static void refuse_line(struct import *import, const struct import_target *target, const struct why *why)
 {
-    if (target == NULL)
-        import->stray_line = import->line;
+    if (target == NULL) {
+        import->strays.lines =
+            alloc_grow(import->strays.lines, import->strays.count, &import->strays.capacity, sizeof(uint64_t));
+        import->strays.lines[import->strays.count++] = import->line;
+    }
     import_fail_lines(import, import->line, import->line, CTL_LOCAL, why->text);
 }
 
@@ -441,7 +458,7 @@ void import_read_all(struct import *import)
     }
     if (len < 0 && !feof(import->in))
         import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
-    for (struct import_target *target = import->last_target; target != NULL; target = target->next)
+    for (struct import_target *target = import->first_target; target != NULL; target = target->next)
         add_waiting(import, target);
     report_unsent(import);
     hand_over_all(import);

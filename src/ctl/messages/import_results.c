@@ -115,11 +115,44 @@ static void print_notes(const struct import *import)
     }
 }
 
+/* Names each channel that a failed line has stopped. Returns whether there is one. */
+static bool print_stopped_channels(const struct import *import)
+{
+    bool ret = false;
+    for (const struct import_target *target = import->first_target; target != NULL; target = target->next) {
+        if (target->failed_line != 0)
+            ctl_print_stderr("channel %u/%s has stopped at line %llu\n", target->channel.type, target->id,
+                             (unsigned long long)target->failed_line);
+        else if (target->is_stopped)
+            ctl_print_stderr("channel %u/%s has stopped, because line %llu may belong to it\n", target->channel.type,
+                             target->id, (unsigned long long)target->stray_line);
+        ret = ret || target->failed_line != 0;
+    }
+    return ret;
+}
+
+/* Says what to do about the lines that have failed. */
+static void print_advice(const struct import *import)
+{
+    if (print_stopped_channels(import))
+        fputs("to continue a channel, correct or remove the line at which it has stopped, and import again\n", stderr);
+
+    for (uint32_t i = 0; i < import->strays.count; i++) {
+        uint64_t line = import->strays.lines[i];
+        const char *advice = "can still be added: correct or remove it";
+        if (line < import->last_sent_line)
+            advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
+        fprintf(stderr, "line %llu %s, and import again\n", (unsigned long long)line, advice);
+    }
+}
+
 int import_report(struct import *import, uint64_t started_ms)
 {
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
     int written = import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);
     print_notes(import);
+    if (!import_is_dry_run(import))
+        print_advice(import);
     if (import->is_broken)
         ctl_fail(import->code, "stopped; to continue, repeat the command");
     if (import->code != CTL_OK)

@@ -4,19 +4,12 @@
 
 #include "client/json.h"
 #include "ctl/messages/settings.h"
-#include "sys/clock.h"
 #include "text/words.h"
 
 #include <string.h>
 
-/* Whether the later lines of a channel must wait for this one, which the server has refused (see import.c). */
-static bool stops_channel(const struct import_item *item, int status)
-{
-    bool is_invalid = status == 400 || status == 413 || status == 422;
-    return import_has_seq(item) || !is_invalid || item->import_position.time_ms > clock_wall_ms();
-}
-
-/* Reports a line that the server has refused. A dry run continues as if the line had been corrected. */
+/* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
+ * been corrected. */
 static void fail_item(struct import_worker *worker, struct import_item *item, int status, struct bytes problem)
 {
     struct import_target *target = item->target;
@@ -25,8 +18,7 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
     if (!import_is_dry_run(worker->import)) {
-        if (stops_channel(item, status))
-            target->failed_line = item->line;
+        target->failed_line = item->line;
         return;
     }
     if (!import_has_seq(item))
@@ -36,9 +28,11 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
+/* A line before the failed one is still sent: the server may have refused it only because of another channel. */
 static bool is_stopped(const struct import_item *item)
 {
-    return !item->is_settled && item->target->failed_line != 0;
+    uint64_t failed_line = item->target->failed_line;
+    return !item->is_settled && failed_line != 0 && item->line > failed_line;
 }
 
 /* Whether `next` is the line after `item`, in the input and in its channel. */
