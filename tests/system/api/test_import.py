@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Original times and seqs, lethectl export and import, and scripts/convert-export."""
+import collections
 import http.server
 import io
+import itertools
 import json
 import os
 import re
@@ -127,6 +129,7 @@ def test_seqs_need_roles(_daemon):
 
 
 def test_failed_lines_are_named(daemon):
+    """A failed line stops its channel and nothing else, so the corrected file can be imported."""
     lines = [line_of(f"named-{n % 2}", str(n), timestamp=OLD + n) for n in range(12)]
     broken = [
         "\ufeff" + json.dumps(lines[0]),
@@ -142,46 +145,60 @@ def test_failed_lines_are_named(daemon):
         {"block": {"from_uid": "named"}},
     ]
     counts, failed, _ = load(daemon, text_of(broken), "--batch", "4", "-c", "1", expect=5)
-    equal((counts["stored"], failed), (11, [7, 14, 15, 16, 17, 19]))
+    equal((counts["stored"], failed), (8, [7, 9, 11, 13, 14, 15, 16, 17, 18, 19]))
+    equal(load(daemon, text_of(lines))[0], {"stored": 4, "duplicates": 8})
+    equal([one["payload"] for one in Client(daemon).page((2, "named-1"))["messages"]], ["1", "3", "5", "7", "9", "11"])
 
 
-def payloads_in(daemon, name):
-    return [one["payload"] for one in Client(daemon).page((2, name))["messages"]]
-
-
-def test_an_odd_line_stops_no_other(daemon):
-    """Whether it is then kept, corrected or removed, no message is stored twice, and none that was deleted."""
-    odd = [{"timestamp": time} for time in (0, 1000, -5, str(OLD), OLD * 9)]
-    odd += [{"payload": "x" * 1100000}, {"payload": None}, {"from_uid": None}, {"from_uid": "x" * 256}, {"rule": 1}]
-    odd += [{"payload": "cut \ud83d"}, {"channel_type": "2"}, {"channel_id": "a\0"}]
+def test_the_import_position_passes_no_bad_line(daemon):
+    """Otherwise the corrected line could not be stored."""
+    odd = [{"rule": 1}, {"timestamp": 1000}, {"timestamp": OLD * 9}, {"from_uid": 5}, {"payload": "x" * 1100000}]
     good = [[line_of(f"odd-{n}", text, timestamp=OLD + at) for at, text in enumerate("abcd")] for n in range(len(odd))]
+    broken = [line for (a, b, *rest), change in zip(good, odd) for line in (a, b | change, *rest)]
+    counts, _, errors = load(daemon, text_of(broken), "-c", "1", expect=1)
+    equal(counts, {"stored": len(odd), "failed": 3 * len(odd)})
+    stopped = re.findall(r"channel 2/odd-(\d) has stopped at line (\d+)", errors)
+    equal(stopped, [(str(n), str(4 * n + 2)) for n in range(len(odd))])
+    check("correct or remove" in errors, errors)
+    equal(load(daemon, text_of(sum(good, [])))[0], {"stored": 3 * len(odd), "duplicates": len(odd)})
 
-    def text_with(second):
-        return text_of(line for (a, b, *rest), change in zip(good, odd) for line in (a, *second(b, change), *rest))
-
-    broken = text_with(lambda line, change: [line | change])
-    done = load(daemon, broken, "-c", "1", "--batch", "1", expect=1)
-    equal(done[:2], ({"stored": 3 * len(odd), "failed": len(odd)}, list(range(2, 4 * len(odd), 4))))
-
-    for n in range(len(odd)):
-        Client(daemon).delete(f"{path_of((2, f'odd-{n}'))}/messages/3", expect=200)
-    load(daemon, broken, "-c", "1", "--batch", "1", expect=1)
-    load(daemon, text_with(lambda line, _: [line]), expect=1)
-    load(daemon, text_with(lambda *_: []), expect=1)
-    equal([payloads_in(daemon, f"odd-{n}") for n in range(len(odd))], [["a", "c"]] * len(odd))
+    lines = [{"payload": text, "timestamp": OLD + at} for at, text in enumerate("abcd")]
+    broken = [lines[0], lines[1] | {"payload": "cut \ud83d"}, *lines[2:]]
+    counts, _, errors = load(daemon, text_of(broken), "--channel", "2/cut", expect=5)
+    check(counts == {"stored": 1, "failed": 3} and "line 2 can still be added" in errors, counts, errors)
+    equal(load(daemon, text_of(lines), "--channel", "2/cut")[0], {"stored": 3, "duplicates": 1})
 
 
-def test_lines_wait_if_their_positions_could_change(daemon):
-    """Otherwise the last of them would be stored again, after a correction or when the future has come."""
-    equal_times = [line_of("equal", text, timestamp=OLD) for text in "abc"]
-    passed = [line_of("passed", text, timestamp=OLD + at // 2) for at, text in enumerate("abc")]
-    broken = [equal_times[0], passed[0], "{", equal_times[2], *passed[1:]]
-    equal(load(daemon, text_of(broken), expect=5)[:2], ({"stored": 4, "failed": 2}, [3, 4]))
-    equal(load(daemon, text_of(equal_times + passed))[0], {"stored": 2, "duplicates": 4})
+def test_a_line_without_a_channel(daemon):
+    """Whether it is then kept, corrected or removed, no other line is lost or stored twice, and none returns."""
+    series = itertools.product((None, 0, 1, 2), repeat=4)
+    series = [times for times in series if (known := [one for one in times if one is not None]) == sorted(known)]
+    for action in "kept", "corrected", "removed":
+        channels = [
+            [
+                line_of(f"{action}-{n}", text, timestamp=None if time is None else OLD + time)
+                for text, time in zip("abcd", times)
+            ]
+            for n, times in enumerate(series)
+        ]
+        a, b, c, d = zip(*channels)
+        errors = load(daemon, text_of([*a, "{", *c, *d]), expect=5)[2]
+        check(f"line {len(a) + 1} can no longer be added in its place" in errors, errors)
+        check(f"channel 2/{action}-0 has stopped, because line {len(a) + 1} may" in errors, errors)
 
-    tomorrow = int(time.time() + 86400) * 1000
-    lines = [line_of("soon", "x", timestamp=one) for one in (OLD, tomorrow, OLD + 1)]
-    equal(load(daemon, text_of(lines), expect=1)[:2], ({"stored": 1, "failed": 2}, [2, 3]))
+        second = {"kept": ["{"], "corrected": b, "removed": []}[action]
+        load(daemon, text_of([*a, *second, *c, *d]), expect={"kept": 5, "corrected": 1, "removed": 0}[action])
+        found = collections.defaultdict(str)
+        for line in map(json.loads, ctl(daemon, "export", "--all", "--channel-prefix", action).stdout.splitlines()):
+            found[line["channel_id"]] += line["payload"]
+        wanted = {"kept": {"a", "acd"}, "corrected": {"abcd", "acd"}, "removed": {"acd"}}[action]
+        equal((len(found), set(found.values())), (len(series), wanted), action)
+
+    lines = [line_of("moved", "a"), "{", *(line_of("moved", "cd"[at], timestamp=OLD + at) for at in (0, 1))]
+    load(daemon, text_of(lines), expect=5)
+    load(daemon, text_of([lines[0], *lines[2:], line_of("moved", "b", timestamp=OLD)]))
+    stored = [(one["payload"], one["timestamp"] - OLD) for one in Client(daemon).page((2, "moved"))["messages"]]
+    equal(stored, [("a", 0), ("c", 0), ("d", 1), ("b", 1)])
 
 
 def test_a_denied_channel_stops_no_other(_daemon):
@@ -607,6 +624,7 @@ def test_odd_exports_of_slack(daemon):
         return [{"user": "U1", "ts": ts, "text": text, **more}]
 
     good = {"channels.json": [{"id": "C1", "name": "küche"}], "küche/2016-04-07.json": day("a", "1460000000.0")}
+    two = good | {"groups.json": [{"id": "G1", "name": "other"}], "other/2016-04-07.json": day("z")}
     later = "küche/2016-04-08.json"
     cases = [
         ({"top\\" + name.replace("/", "\\"): content for name, content in good.items()}, "a", None),
@@ -615,11 +633,13 @@ def test_odd_exports_of_slack(daemon):
         (good | {later: json.dumps(day("b")).encode("utf-16")}, "ab", None),
         (good | {"küche/2016-04-08 (1).json": day("b")}, "ab", None),
         (good | {later: day(["b"])}, 'a["b"]', None),
-        (good | {"küche/2016-04-01.json": '[{"text": "secret', later: day("b")}, "ab", "2016-04-01.json"),
+        (two | {"küche/2016-04-01.json": '[{"text": "secret', later: day("b")}, "z", "channel 2/C1 is left out"),
+        (two | {later: day("b"), "./" + later: day("c")}, "z", "channel 2/C1 is left out"),
+        (two | {"2/channels.json": "[", "2/" + later: day("b")}, "z", "channel 2/C1 is left out"),
         (good | {later: ["secret", *day("b")]}, "ab", "not objects"),
         (good | {later: day("secret", "1460000000.0")}, "a", "different messages"),
         (good | {"dms.json": "[", "D1/2016-04-07.json": day("b")}, "a", "D1: no list"),
-        (good | {"part-2.zip": zip_of(good)}, "a", "part-2.zip"),
+        (two | {"part-2.zip": zip_of(good)}, "z", "part-2.zip"),
         ({"channels.json": good["channels.json"]}, "", "no messages"),
     ]
     check_odd_exports(daemon, "slack", cases)
@@ -655,7 +675,10 @@ def test_odd_exports_of_mattermost(daemon):
     cases = [
         ({"top/import.jsonl": export().replace("\n", "\r\n").encode("utf-16"), "top/data/a.jsonl": "x"}, "z", None),
         (export(post("a"), post("a")).encode(), "az", None),
-        (export('{"message": "secret').encode(), "z", "line 2"),
+        (export(post("a", channel="d"), json.dumps(post("secret", channel="d"))[:-3]).encode(), "z", "2/t/d is left"),
+        (export('{"message": "secret').encode(), "", "line 2"),
+        ((export() + json.dumps(post("secret", channel="d"))[:-3]).encode(), "", "any channel"),
+        ({"import.jsonl": export(), "more.jsonl.gz": "x"}, "", "any channel"),
         (export({"type": "direct_post", "direct_post": {"channel_members": []}}).encode(), "z", "line 2"),
         (export({"type": "group_post"}).encode(), "z", "line 2"),
         (export(post("a", replies={"message": "secret"})).encode(), "az", "line 2"),
@@ -670,12 +693,38 @@ def test_odd_exports_of_chatgpt(daemon):
     good, second = {"conversations-001.json": [talk("z", {"parts": ["z"]})]}, "conversations-000.json"
     cases = [
         (good | {second: [talk("a", "a"), talk("b", {"parts": "b"})]}, "-a-b-z", None),
+        (
+            {second: [{"id": "a", "mapping": {"m": {"message": {"author": {"role": "user"}, "content": "q"}}}}]},
+            "q",
+            None,
+        ),
         (good | {second: '[{"title": "secret'}, "-z", second),
         (good | {second: [{"id": "a", "messages": ["secret"]}]}, "-z", "conversation a"),
         (good | {second: [{"id": "a", "mapping": {"m": {"parent": "m"}}}]}, "-z", "conversation a"),
         (good | {"part-2.zip": zip_of(good), "upload.zip": zip_of({"a": "x"})}, "-z", "(errors: 1)"),
     ]
     check_odd_exports(daemon, "chatgpt", cases, "--owner", "ann")
+
+
+def test_no_odd_message_stops_its_channel(daemon):
+    """Nobody can correct a line in a pipe."""
+    now, day = int(time.time()), 86400
+    odd = [{"date_unixtime": str(one)} for one in (0, 1000, now + 30 * day, now + 5000 * day, 10**15)]
+    odd += [{"edited_unixtime": str(now + day)}, {"poll": {"\ud800": 1, "\ud801": 2}}]
+    odd += [{"poll": json.loads("[" * 70 + "]" * 70)}, {"poll": dict.fromkeys(map(str, range(66000)), 0)}]
+    odd += [{"text": "ü" * 530000}]
+
+    def chat(name, *changes):
+        messages = [{"id": at, "date_unixtime": str(OLD // 1000 + at), "text": str(at)} for at in range(len(changes))]
+        return {"id": name, "messages": [one | change for one, change in zip(messages, changes)]}
+
+    chats = [chat(f"item-{n}", {}, change, {}) for n, change in enumerate(odd)]
+    chats += [chat("item-last", {}, {"date_unixtime": str(now + day)})]
+    folder, _ = write_files(daemon, "items", {"result.json": {"chats": {"list": chats}}})
+    done = convert("telegram", f"{folder}/result.json", expect=1)
+    equal(re.findall(r"channel 2/item-(\w+)", done.stderr), ["7", "8", "9", "last"])
+    equal(load(daemon, done.stdout)[0], {"stored": 3 * len(odd) + 1, "other_time": 5})
+    equal(Client(daemon).page((2, "item-9"))["messages"][1]["payload"], {"text": "", "left_out": ["text"]})
 
 
 def test_telegram(daemon):
