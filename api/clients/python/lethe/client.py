@@ -276,7 +276,8 @@ class AsyncClient:
         wait: if nothing has changed, it waits up to this many seconds for a change.
 
         If a channel fails, the others are brought up to date before the error is raised. So after an error or a cancel,
-        any copy may have changed. The copy of a channel that the token may no longer read is emptied.
+        any copy may have changed. A 403 for one channel empties its copy. A 401 or 403 for the whole request
+        empties none.
         """
         stop = self._net.stop if seconds("wait", wait) else None
         try:

@@ -234,7 +234,8 @@ export class Client {
    * Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
    *
    * If a channel fails, the others are brought up to date before the error is thrown. So after an error or an abort,
-   * any copy may have changed. The copy of a channel that the token may no longer read is emptied.
+   * any copy may have changed. A 403 for one channel empties its copy. A 401 or 403 for the whole request
+   * empties none.
    */
   async sync(cache: CopyCache, channels: Iterable<string>, options: SyncOptions = {}): Promise<string[]> {
     only(options, ["newest", "wait"]);
