@@ -1211,20 +1211,22 @@ async function updateFigures() {
     document.body.classList.remove("old");
     $("banner").hidden = true;
     drawHealth();
-    $("updated").textContent = "Updated " + time(state.updated) + " UTC.";
-    VIEWS[state.view].figures?.();
+    if (!state.paused || !mayPause()) {
+      $("updated").textContent = "Updated " + time(state.updated) + " UTC.";
+      VIEWS[state.view].figures?.();
+    }
     if (state.view === "overview") drawPart("alarms", alarmsPart);
   } catch (problem) {
     loseContact(problem);
   }
 }
 
-// Messages must leave the page when they are deleted, so their view cannot be paused.
-const mayPause = () => state.view !== "channels";
+// Pause holds only the figures. The updates never stop, because messages and names must leave the page when deleted.
+const mayPause = () => "figures" in VIEWS[state.view];
 
 async function update() {
   await Promise.all([updateFigures(), VIEWS[state.view].draw?.()]);
-  if (!state.paused || !mayPause()) state.timer = setTimeout(update, POLL_MS);
+  state.timer = setTimeout(update, POLL_MS);
 }
 
 // Returns the fields of a form that are not empty, as the end of a query. ids: the id of each field, by its parameter.

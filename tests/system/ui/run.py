@@ -539,12 +539,16 @@ def test_deleted_texts_leave(nodes, browser):
     lacks(browser, "tulip", "text-")
 
 
-def test_forgotten_name_leaves_the_audit(nodes, browser):
-    call(nodes, "DELETE", fill_channel(nodes, "orchid", 2) + "/messages/1")
-    open_fast(nodes, browser, "audit")
-    shows(browser, "#audit", "orchid")
-    call(nodes, "POST", "/v1/messages:delete", {"channel_id": "orchid", "forget_channels": True})
-    lacks(browser, "orchid")
+def test_forgotten_name_leaves_after_pause(nodes, browser):
+    for view in "audit", "deletes":
+        name = f"orchid-{view}"
+        call(nodes, "DELETE", fill_channel(nodes, name, 2) + "/messages/1")
+        open_fast(nodes, browser, "overview")
+        browser.click("#pause")
+        browser.run(f"location.hash = '#{view}'")
+        shows(browser, f"#{view}", name)
+        call(nodes, "POST", "/v1/messages:delete", {"channel_id": name, "forget_channels": True})
+        lacks(browser, name)
 
 
 def test_no_texts_without_updates(nodes, browser):
@@ -744,7 +748,7 @@ TESTS = (
     test_user_job,
     test_edit,
     test_deleted_texts_leave,
-    test_forgotten_name_leaves_the_audit,
+    test_forgotten_name_leaves_after_pause,
     test_no_texts_without_updates,
     test_paging_after_deletes,
     test_one_request_fails,
