@@ -5,13 +5,13 @@ The channel 2/USER/NAME has the conversation. The id of a message is its client_
 
     {"role": "user" or "assistant", "text", "parent"}    a turn. Turns with the same parent begin branches
     {"role": "choice", "parent"}                         the user has switched to the branch that ends there
+    {"role": "title", "text"}                            the title that the user has chosen; a later rename edits it
 
 The last turn or choice decides which branch is shown. An answer that is incomplete has an "ending": "stopped",
-"interrupted" or "failed". scripts/convert-export writes the same messages for ChatGPT, after a
-{"role": "title", "text"}.
+"interrupted" or "failed". scripts/convert-export writes the same messages for ChatGPT, with the title first.
 
-The title is the beginning of the first message, until a rename adds "title" to that message. A copy of that beginning
-would outlast the delete of the message.
+Without a chosen title, the beginning of the first turn is shown. A copy of that beginning would outlast the delete of
+the turn. The sidebar gets only the first message, so a rename marks that with "is_renamed".
 
 The channel 3/USER/NAME has the draft: the parts of the answer that is growing (answers.py).
 
@@ -33,7 +33,7 @@ lethe = Client(
 ROOT = ""  # the parent of a first question
 TITLE_CHARACTERS = 80
 SIDEBAR_PAGE = 20
-TYPES = dict.fromkeys(("role", "text", "parent", "ending", "title", "answer", "question"), str)
+TYPES = dict.fromkeys(("role", "text", "parent", "ending", "answer", "question"), str)
 TYPES |= {"files": list, "extra": dict}
 
 
@@ -55,7 +55,8 @@ class Tree:
     """The title and the turns that the messages of a conversation describe."""
 
     def __init__(self, messages: Iterable[Message]) -> None:
-        self.title = ""
+        messages = list(messages)
+        self.title = title_in(messages) if messages else ""
         self.turns: dict[str, dict] = {}  # by id, each after its parent
         self.current = ROOT  # the last turn of the branch that is shown
         # The nearest turn at or above each message. An import also has messages that are not shown, such as tool calls.
@@ -65,7 +66,6 @@ class Tree:
             if key in nearest:
                 continue
             parent = nearest.get(payload.get("parent"), self.current)
-            self.title = self.title or title_in(payload)
             if is_turn(payload):
                 self.turns[key] = turn_of(key, parent, payload)
             nearest[key] = key if key in self.turns else parent
@@ -121,9 +121,22 @@ def title_of(text: str) -> str:
     return " ".join(text.split())[:TITLE_CHARACTERS] or "Untitled"
 
 
-def title_in(first: dict) -> str:
-    """Takes the payload of the first message."""
-    return title_of(first.get("title") or first["text"])
+def title_in(messages: Iterable[Message]) -> str:
+    """Reads no further than to a chosen title."""
+    first_text = ""
+    for payload in map(payload_of, messages):
+        if payload.get("role") == "title" and payload["text"]:
+            return title_of(payload["text"])
+        if is_turn(payload):
+            first_text = first_text or payload["text"]
+    return title_of(first_text)
+
+
+def gives_title(first: Message) -> bool:
+    """Whether the first message is enough to know the title. If an earlier one was deleted, so was its mark."""
+    payload = payload_of(first)
+    is_only_source = first["message_seq"] == 1 and is_turn(payload) and "is_renamed" not in payload
+    return bool(payload["text"]) and (payload.get("role") == "title" or is_only_source)
 
 
 def clear(channel: str, dry_run: bool = False) -> None:
@@ -162,17 +175,27 @@ class Conversation:
     def choose(self, key: str) -> None:
         self.append({"role": "choice", "parent": self.read().newest_below(key)})
 
-    def rename(self, text: str) -> str:
-        first = next(lethe.history(self.channel, after_seq=0, limit=1), None)
-        if not first:
-            raise Refused(404, "This conversation no longer exists.")
-        if not isinstance(first["payload"], dict):
-            raise Refused(409, "This conversation cannot be renamed.")
+    def title(self, first: Message) -> str:
+        return title_in([first] if gives_title(first) else lethe.history(self.channel))
 
-        member = "text" if first["payload"].get("role") == "title" else "title"
-        payload = first["payload"] | {member: title_of(text)}
-        lethe.edit(self.channel, first["message_seq"], payload, expected_version=first["version"])
-        return payload[member]
+    def edit(self, message: Message, **members: object) -> None:
+        payload = message["payload"] | members
+        lethe.edit(self.channel, message["message_seq"], payload, expected_version=message["version"])
+
+    def rename(self, text: str) -> str:
+        title, messages = title_of(text), list(lethe.history(self.channel))
+        if not messages:
+            raise Refused(404, "This conversation no longer exists.")
+
+        chosen = next((one for one in messages if payload_of(one).get("role") == "title"), None)
+        if chosen:
+            self.edit(chosen, text=title)
+            return title
+
+        if gives_title(messages[0]):
+            self.edit(messages[0], is_renamed=True)
+        self.append({"role": "title", "text": title})
+        return title
 
     def delete(self) -> None:
         """The turns go last. So after any error the user still sees the conversation, and can delete it again."""
@@ -185,14 +208,14 @@ class Conversation:
 
 
 def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
-    """Returns a page of the sidebar and the cursor of the next one, with one request."""
+    """Returns a page of the sidebar and the cursor of the next one. Most titles need no further request."""
     prefix = f"{user}/"
     query = {"channel_type": 2, "channel_prefix": prefix, "order": "recent", "limit": SIDEBAR_PAGE, "cursor": cursor}
     page = lethe.request("GET", "/v1/channels", query=query | {"include_empty": False, "include_first_message": True})
     entries = [
         {
             "id": one["channel_id"].removeprefix(prefix),
-            "title": title_in(payload_of(one["first_message"])),
+            "title": Conversation(user, one["channel_id"].removeprefix(prefix)).title(one["first_message"]),
             "time": one["last_timestamp"],
         }
         for one in page["channels"]

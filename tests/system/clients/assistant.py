@@ -360,6 +360,9 @@ def test_imported_conversations(site):
     user.ask("POST", "/ask/new", "why?")
     equal(site.say("because", END).turns, ["soup?", "yes", "why?"])
 
+    site.node.ask("DELETE", f"{user.path(name='mid')}/messages/3", expect=200)
+    check("soup?" not in user.titles(), "the title of a deleted question")
+
 
 def test_a_legal_hold(site):
     """The parts of answers stay in their channel, and the conversation continues."""
@@ -476,6 +479,19 @@ def test_the_title_goes_with_its_question(site):
 
     user.ask("POST", "/rename/talk", "Another")
     equal((user.titles(), Page(user).branch()), (["Another"], ["1"]))
+
+
+def test_a_chosen_title_outlasts_the_first_question(site):
+    user = User(site)
+    user.talk()
+    for title in "Earlier", "Chosen":
+        user.ask("POST", "/rename/talk", title)
+        equal(user.titles(), [title])
+    check("Earlier" not in user.ask("GET", "/export").body.decode(), "a title that was replaced")
+
+    site.node.ask("DELETE", f"{user.path()}/messages/1", expect=200)
+    page = Page(user)
+    equal((user.titles(), page.last["title"], page.branch()), (["Chosen"], "Chosen", ["1"]))
 
 
 def test_odd_payloads_stop_nothing(site):
