@@ -8,6 +8,7 @@ keep that safe:
 2. Each channel passes `room_of`, whether a path, a body or the name of an object has it.
 3. No request is passed on. The gateway builds a new one from the members that it knows.
 """
+import hashlib
 import logging
 import re
 
@@ -51,31 +52,34 @@ def room_of(request, channel):
     return request.rooms[room]
 
 
-def checked_payload(channel, payload, kept_object=None):
-    """Returns only the members that the page knows. A new kind of message begins here.
-
-    kept_object: what the message names before an edit."""
+def checked_payload(channel, payload):
+    """Returns only the members that the page knows. A new kind of message begins here."""
     require(isinstance(payload, dict), "The payload must be an object.")
     if channel.startswith(f"{REACTIONS}/"):
         require(payload.get("emoji") in EMOJIS, "This reaction is not allowed.")
         return {"seq": number_in(payload, "seq"), "emoji": payload["emoji"]}
     if "file" not in payload:
         return {"text": text_in(payload, "text", MAX_TEXT)}
-    file = checked_file(channel, payload["file"], kept_object)
-    return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": file}
+    return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": checked_file(payload["file"])}
 
 
-def checked_file(channel, file, kept_object):
-    """Members can download what the messages of their room name. So a sender must not name another room's object."""
+def checked_file(file):
     require(isinstance(file, dict), "The file must be an object.")
-    name = text_in(file, "object", 255)
-    require(name == kept_object or channel_of_object(name) == channel, "The file must be sealed for this room.")
     return {
-        "object": file["object"],
+        "object": text_in(file, "object", 255),
         "key": text_in(file, "key", 64, shortest=64),
         "size": number_in(file, "size", MAX_BODY),
         "name": text_in(file, "name", 255),
     }
+
+
+def stored_name(user, name):
+    """Returns the name that an upload has in the store and in its message.
+
+    Members can download what a message names. A sender gives the name of her upload, which no one can derive from this
+    one. So she can name neither the upload of another user, nor an object that she has seen in a message."""
+    folder = name.rpartition("/")[0]
+    return f"{folder}/sealed-{hashlib.sha256(f'{user} {name}'.encode()).hexdigest()[:32]}"
 
 
 def object_of(message):
@@ -191,7 +195,7 @@ class Gateway:
     def upload(self, request, name):
         room_of(request, channel_of_object(name) or "")
         try:
-            self.objects.create(name, request.body)
+            self.objects.create(stored_name(request.user, name), request.body)
         except FileExistsError:
             raise Refusal(409, "exists", "An object has this name.") from None
         return {}
@@ -252,6 +256,12 @@ class Gateway:
             "payload": checked_payload(channel, body.get("payload")),
             "client_msg_no": text_in(body, "client_msg_no", 64),  # so the retries of the browser store it once
         }
+
+        if file := message["payload"].get("file"):
+            require(channel_of_object(file["object"]) == channel, "The file must be sealed for this room.")
+            file["object"] = stored_name(request.user, file["object"])
+            require(self.objects.has(file["object"]), "You have not uploaded this file.")
+            message["client_msg_no"] = file["object"].rpartition("/")[2]  # so one upload gives one message
         return self.lethe.request("POST", f"/v1/channels/{channel}/messages", body=message, repeatable=True)
 
     def edit(self, request, channel, seq):
@@ -259,7 +269,8 @@ class Gateway:
         body = request.json()
         message = self.lethe.message(channel, int(seq))
         forbid_unless(message["from_uid"] == request.user, "You can edit only your own messages.")
-        payload = checked_payload(channel, body.get("payload"), object_of(message))
+        payload = checked_payload(channel, body.get("payload"))
+        require("file" not in payload or payload["file"]["object"] == object_of(message), "An edit cannot add a file.")
         return self.lethe.edit(channel, int(seq), payload, expected_version=number_in(body, "expected_version"))
 
     def delete(self, request, channel):

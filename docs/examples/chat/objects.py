@@ -12,7 +12,7 @@ class Folder:
         self.path = pathlib.Path(path)
 
     def create(self, name, data):
-        """Raises FileExistsError, so that no one can replace the file of another member."""
+        """Raises FileExistsError, so that no one can replace a file that was sent."""
         (self.path / name).parent.mkdir(parents=True, exist_ok=True)
         with open(self.path / name, "xb") as file:
             file.write(data)
@@ -20,11 +20,19 @@ class Folder:
     def put(self, name, data):
         """Replaces an object in one step, so that a crash leaves no part of it."""
         (self.path / name).parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile(dir=(self.path / name).parent, delete=False) as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(file.name, self.path / name)
+        file = tempfile.NamedTemporaryFile(dir=(self.path / name).parent, delete=False)
+        try:
+            with file:
+                file.write(data)
+                file.flush()
+                os.fsync(file.fileno())
+            os.replace(file.name, self.path / name)
+        except OSError:
+            os.unlink(file.name)
+            raise
+
+    def has(self, name):
+        return (self.path / name).exists()
 
     def get(self, name):
         """Returns None if there is no such object."""

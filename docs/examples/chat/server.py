@@ -38,6 +38,8 @@ def keep_sweeping(lethe, objects):
             sweep_files(lethe, objects, prefix=f"{MESSAGES}/room-")
         except (LetheError, OSError) as error:
             logging.warning("the sweep has failed: %s", error)
+        except Exception:  # no one would notice that this thread has ended
+            logging.exception("the sweep has failed")
         time.sleep(SWEEP_SECONDS)
 
 

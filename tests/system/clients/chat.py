@@ -238,18 +238,25 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
 def test_a_file_is_reached_only_through_its_message(operator, ann, eve):
     old, new = ann.create_room(eve), ann.create_room(eve)
     file = {"object": new_object(old), "key": "0" * 64, "size": 1, "name": "x"}
-    payload = {"text": "", "file": file}
+    uploaded = {"text": "", "file": file}
     ann.ask("PUT", f"/api/objects/{file['object']}", "Ann's")
-    eve.ask("PUT", f"/api/objects/{file['object']}", "Eve's", expect=409)
-    ann.send(old, "", payload=payload)
+    ann.ask("PUT", f"/api/objects/{file['object']}", "again", expect=409)
+    eve.ask("POST", messages_of(old), {"payload": uploaded, "client_msg_no": "1"}, expect=400)
+    eve.ask("PUT", f"/api/objects/{file['object']}", "Eve's", expect=None)
+    equal([ann.send(old, "", payload=uploaded) for _ in range(2)], [1, 1], "one upload gives one message")
     equal(eve.ask("GET", f"/api/rooms/{old}/files/1").body, b"Ann's")
+    payload = eve.ask("GET", messages_of(old)).json["messages"][0]["payload"]
 
     ann.ask("POST", f"/v1/channels/2/{old}/deletes", {"seqs": [1]})
     eve.ask("GET", f"/api/rooms/{old}/files/1", expect=410)
+    edit = {"payload": {**payload, "text": "again"}, "expected_version": 1}
+    for user in (eve, ann):  # what a reader has seen does not bring the file back
+        user.ask("POST", messages_of(old), {"payload": payload, "client_msg_no": "2"}, expect=400)
+        user.ask("PUT", f"{messages_of(old)}/{user.send(old, 'mine')}", edit, expect=400)
+    ann.ask("PUT", f"{messages_of(old)}/{ann.send(old, 'mine')}", {**edit, "payload": uploaded}, expect=400)
 
     # An undo copies the message to the new room. Its sender can edit it, and no one else can name its object.
     operator("POST", messages_of(new), {"from_uid": ann.id, "payload": payload}, expect=201)
-    edit = {"payload": {**payload, "text": "again"}, "expected_version": 1}
     ann.ask("PUT", messages_of(new) + "/1", edit)
     equal(eve.ask("GET", f"/api/rooms/{new}/files/1").body, b"Ann's")
     eve.ask("PUT", f"{messages_of(new)}/{eve.send(new, 'mine')}", edit, expect=400)
@@ -277,6 +284,17 @@ def test_the_gateway_sweeps_with_its_limited_token():
                 retry(ledger.exists, 60, "the first sweep")
         equal(list(json.loads(ledger.read_text())["orphans"]), [names[1].rpartition("/")[2]])
         check((objects / names[1]).exists(), "the orphan was removed at once")
+
+
+def test_the_sweeps_of_the_gateway_outlast_any_error():
+    need_example()
+    script = """import server
+errors = [KeyboardInterrupt(), KeyError("unforeseen")]
+def fail(*arguments, **options): raise errors.pop()
+server.sweep_files, server.SWEEP_SECONDS = fail, 0
+try: server.keep_sweeping(None, None)
+except KeyboardInterrupt: pass"""
+    check("unforeseen" in run([CLIENT_PYTHON, "-c", script], cwd=EXAMPLE)[2], "the error is not in the log")
 
 
 def test_a_moderator_stays_hidden(operator, ann, eve):
@@ -349,6 +367,7 @@ def test_malformed_requests(_operator, _ann, eve):
     room = eve.create_room()
     eve.send(room, "hello")
     file = {"object": new_object(room), "key": "0" * 64, "size": 1, "name": "x"}
+    eve.ask("PUT", f"/api/objects/{file['object']}", "x")
     valid = [
         ("POST", messages_of(room), {"client_msg_no": "1", "payload": {"text": "x", "file": file}}),
         ("POST", messages_of(room, 3), {"client_msg_no": "1", "payload": {"seq": 1, "emoji": "\U0001f44d"}}),
@@ -392,7 +411,7 @@ def test_the_page():
         click_while_a_message_arrives(browser, bob)
         join_and_lose_rooms(browser, bob)
         enter(browser, bob.rooms["General"])
-        for step in (type_during_a_send, lose_the_reply_to_a_send, lose_an_edited_message, fill_the_disk):
+        for step in (type_during_a_send, keep_drafts, lose_the_reply_to_a_send, lose_an_edited_message, fill_the_disk):
             step(browser, bob, bob.rooms["General"])
         meet_odd_data(browser, bob, bob.rooms["General"], port + 1)
 
@@ -408,6 +427,7 @@ def test_the_page():
         shows(browser, "#app", "You are offline", doomed, "General")
         browser.type("#text", "written offline" + ENTER)
         shows(browser, "#notice", "cannot be reached")
+        check(warns_before_leaving(browser), "no warning of the unsent message")
         look(browser, "offline")
 
         demo.enter_context(running("demo.py", data, port, "--lethed", LETHED))
@@ -622,6 +642,37 @@ def type_during_a_send(browser, bob, room):
     browser.keys("ur" + ENTER)
     shows(browser, "#messages", "four")
     equal(bob.texts(room)[-4:], ["one", "two", "three", "four"])
+
+
+def warns_before_leaving(browser):
+    return browser.run("return !dispatchEvent(new Event('beforeunload', { cancelable: true }))")
+
+
+def keep_drafts(browser, bob, room):
+    """Each room has its own. That of an edit goes with its message, also while another room is open."""
+    ann, other = User(bob.port, "Ann"), bob.rooms["Launch"]
+
+    def draft_in(room):
+        enter(browser, room)
+        return browser.run("return document.querySelector('#text').value")
+
+    seq = ann.send(room, "left in an edit")
+    shows(browser, f"#message-{seq}", "left in an edit")
+    press(browser, seq, "[data-action=edit]")
+    equal(draft_in(other), "")
+    browser.type("#text", "a long draft")
+    equal([draft_in(room), draft_in(other)], ["left in an edit", "a long draft"])
+    check("a long draft" not in browser.run(SAVED), "the draft is on the disk")
+
+    ann.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    lacks(browser, "left in an edit")
+    equal(draft_in(room), "")
+    check(warns_before_leaving(browser), "no warning of the draft in another room")
+
+    enter(browser, other)
+    browser.run("document.querySelector('#text').value = ''")
+    enter(browser, room)
+    check(not warns_before_leaving(browser), "a warning without a draft")
 
 
 def lose_the_reply_to_a_send(browser, bob, room):

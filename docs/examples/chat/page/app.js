@@ -15,10 +15,13 @@ const $ = (id) => document.getElementById(id);
 const hasSignedOut = "hasSignedOut" in localStorage;
 if (hasSignedOut) await Saved.destroy();
 const chat = new Chat(await Saved.open(), render);
-const openRoom = () => chat.team?.rooms.find((room) => `#${room.id}` === location.hash);
+const roomById = (id) => chat.team?.rooms.find((room) => room.id === id);
+const openRoom = () => roomById(location.hash.slice(1));
 
-/** What the composer has besides its text: `editing` is a message, and `file` a File. */
+/** What the composer has besides its text: `editing` is a message of `room`, and `file` a File. */
 let draft = {};
+/** The drafts of the other rooms, with their `text`, by room id. On the disk, no erasure would reach them. */
+const otherDrafts = new Map();
 /** The submitted drafts that are not stored yet, by their retry key. Each also has its `room` and `text`. */
 const outbox = new Map();
 let isSending = false;
@@ -74,7 +77,8 @@ function render() {
   if (room) renderRoom(room);
   else $("messages").replaceChildren();
 
-  if (draft.editing && (!room || chat.isDeleted(room, draft.editing))) setDraft({}, "");
+  if (draft.editing && (!roomById(draft.room.id) || chat.isDeleted(draft.room, draft.editing))) setDraft({}, "");
+  dropOtherDrafts();
   for (const [key, { room, editing }] of outbox) {
     if (editing && chat.isDeleted(room, editing)) outbox.delete(key);
   }
@@ -120,11 +124,15 @@ new ResizeObserver(render).observe($("messages"));
 document.onvisibilitychange = followScrolling;
 
 window.onhashchange = handler(async (event) => {
-  setDraft({}, "");
+  const left = roomById(new URL(event.oldURL).hash.slice(1));
+  if (left && hasDraft()) otherDrafts.set(left.id, { ...draft, text: $("text").value });
+  const { text = "", ...next } = otherDrafts.get(openRoom()?.id) ?? {};
+  otherDrafts.delete(openRoom()?.id);
+  setDraft(next, text);
+
   $("messages").replaceChildren();
   isAtEnd = true;
   render();
-  const left = chat.team?.rooms.find((room) => event.oldURL.endsWith(`#${room.id}`));
   if (left) await chat.dropOlder(left);
 });
 
@@ -133,8 +141,8 @@ window.onhashchange = handler(async (event) => {
 const MESSAGE_ACTIONS = {
   react: (room, message, button) => chat.toggleReaction(room, message, button.value),
 
-  edit(_room, message) {
-    setDraft({ editing: message }, message.payload.text);
+  edit(room, message) {
+    setDraft({ room, editing: message }, message.payload.text);
     $("text").focus();
   },
 
@@ -168,6 +176,17 @@ function setDraft(next, text = $("text").value) {
   $("draft").hidden = !draft.editing && !draft.file;
   $("draft-note").textContent = draft.editing ? "Editing your message" : draft.file?.name;
   $("attach").disabled = !!draft.editing;
+}
+
+const hasDraft = () => !!($("text").value.trim() || draft.file || draft.editing);
+
+/** A draft goes with its room. An edit has the text of its message, so it stays only while the copy has that. */
+function dropOtherDrafts() {
+  for (const [id, { editing }] of otherDrafts) {
+    const room = roomById(id);
+    const isEdited = (message) => message.message_seq === editing.message_seq;
+    if (!room || (editing && !chat.messages(room).some(isEdited))) otherDrafts.delete(id);
+  }
 }
 
 /** A second attempt has the same key and the same object, so the message is stored once. */
@@ -250,19 +269,33 @@ $("cancel-room").onclick = () => $("room-dialog").close();
 
 // The session
 
+const hasUnsent = () => hasDraft() || otherDrafts.size > 0 || outbox.size > 0;
+
+window.onbeforeunload = (event) => {
+  if (hasUnsent()) event.preventDefault();
+};
+
+/** Does not ask, because the messages of a session that has ended must not stay on the screen. */
+function reload() {
+  window.onbeforeunload = null;
+  location.reload();
+}
+
 $("sign-in").onsubmit = handler(async () => {
   const { user, password } = $("sign-in").elements;
   await signIn(user.value, password.value);
   localStorage.removeItem("hasSignedOut");
-  location.reload();
+  reload();
 });
 
 $("sign-out").onclick = () => {
+  if (hasUnsent() && !confirm("Sign out, and lose what you have not sent?")) return;
   localStorage.hasSignedOut = "yes";
+  window.onbeforeunload = null;
   location.replace("/");
 };
 
-window.onstorage = () => location.reload(); // the user has signed in or out in another tab
+window.onstorage = reload; // the user has signed in or out in another tab
 
 // Without HTTPS, a browser has no service workers.
 navigator.serviceWorker?.register("worker.js").catch((error) => console.warn("the page will not load offline:", error));
@@ -270,5 +303,5 @@ render();
 if (hasSignedOut) await signOut().catch(() => {}); // it fails offline, or if the session has ended already
 else await chat.run();
 await Saved.destroy(); // the session has ended, so the device keeps no message
-if (chat.team) location.reload();
+if (chat.team) reload();
 else $("sign-in").hidden = false;
