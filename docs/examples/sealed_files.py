@@ -5,6 +5,7 @@
 LETHE_SERVER, LETHE_TOKEN and LETHE_CACERT select the cluster.
 FILES is a remote of rclone, such as s3:bucket, or a folder."""
 import argparse
+import contextlib
 import datetime
 import json
 import os
@@ -32,12 +33,27 @@ class Bucket:
             raise kind(f"rclone {command}: {done.stderr.decode(errors='replace').strip()}")
         return done.stdout
 
-    def put(self, name, data):
+    def create(self, name, data):
         self.rclone("rcat", name, data=data)
+
+    def put(self, name, data):
+        """Writes under another name first, so that neither a crash nor a full disk leaves a part of the object."""
+        temporary = f"{name}.{os.urandom(8).hex()}.tmp"
+        try:
+            self.create(temporary, data)
+            if os.path.isdir(self.remote):  # in a file system, rclone would remove the old object before the move
+                os.replace(f"{self.remote}/{temporary}", f"{self.remote}/{name}")
+            else:
+                self.rclone("moveto", temporary, f"{self.remote}/{name}", "--ignore-times")
+        except OSError:
+            with contextlib.suppress(OSError):  # it may not exist, and the first error says more
+                self.remove(temporary)
+            raise
 
     def get(self, name):
         try:
-            return self.rclone("cat", name, "--retries=1") or None  # in S3, a missing object is an empty folder
+            data = self.rclone("cat", name, "--retries=1")
+            return data if data or self.rclone("lsf", name) else None  # in S3, a missing object is an empty folder
         except FileNotFoundError:
             return None
 
@@ -56,7 +72,7 @@ class Bucket:
 def send(lethe, bucket, arguments):
     with open(arguments.path, "rb") as source:
         file, sealed = seal_file(arguments.channel, source.read())
-    bucket.put(file["object"], sealed)  # first, so that no reader sees a message without its file
+    bucket.create(file["object"], sealed)  # first, so that no reader sees a message without its file
     payload = {"file": {**file, "name": os.path.basename(arguments.path)}}
     sent = lethe.send(arguments.channel, payload, from_uid=arguments.from_uid)
     print(f"message {sent['message_seq']} has the key of {file['object']}")
@@ -86,7 +102,7 @@ def sweep(lethe, bucket, arguments):
     if not arguments.dry_run:
         bucket.remove_empty_folders()
     if failures:
-        sys.exit("\n".join(f"{name} was not swept: {cause}" for name, cause in failures.items()))
+        sys.exit("\n".join(f"{name} has failed: {cause}" for name, cause in failures.items()))
 
 
 def parse_arguments():

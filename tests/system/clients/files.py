@@ -85,7 +85,7 @@ def call(language, *calls):
 class Bucket:
     """An object store. Both clients sweep it, and must have the same result and the same effect.
 
-    objects: when each was stored. ledgers: their texts. locked: the objects that cannot be removed."""
+    objects: when each was stored. ledgers: their texts. locked: what cannot be removed or written."""
 
     def __init__(self, node):
         self.node, self.prefix = node, f"2/{secrets.token_hex(4)}-"
@@ -107,6 +107,12 @@ class Bucket:
         self.node.ask("DELETE", path, expect=200)
         return name
 
+    def copy(self, name, room):
+        """Names an object in a new room, as an undo does."""
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(json.dumps({"payload": name, "timestamp": int(1000 * NOW)}), file=file, flush=True)
+            run([LETHECTL, "import", file.name, "--channel", self.prefix + room], LETHE_SERVER=self.node.address)
+
     def sweep(self, day, server=None, token=None, **options):
         """day: by the clock of the sweeper, from today."""
         state = {"objects": self.objects, "ledgers": self.ledgers, "locked": self.locked}
@@ -115,7 +121,9 @@ class Bucket:
             outcomes = list(pool.map(lambda language: call(language, request)[0], PROGRAMS))
         for outcome in outcomes:
             ledgers = outcome["bucket"]["ledgers"]
-            ledgers.update({name: json.dumps(json.loads(text)) for name, text in ledgers.items()})
+            for name, text in ledgers.items():
+                if text != self.ledgers.get(name):
+                    ledgers[name] = json.dumps(json.loads(text))
         equal(*outcomes, "the two clients")
 
         self.objects, self.ledgers = outcomes[0]["bucket"]["objects"], outcomes[0]["bucket"]["ledgers"]
@@ -263,22 +271,79 @@ def test_nothing_lets_an_orphan_age_early(node):
     equal(bucket.sweeps(range(84, 89), grace=SHORT), {88: [name]}, "a lost ledger")
 
 
-def test_only_days_with_a_full_backup_count(node):
-    bucket, backup = Bucket(node), None
+def test_days_count_while_full_backups_are_made(node):
+    bucket, stopped = Bucket(node), {"error": "no_recent_backup"}
     bucket.send("team")
-    name = bucket.orphan("team")
+    backup = None
 
     def with_backup(path, reply):
         return json.dumps(reply.json | {"last_full_backup": backup}).encode() if path == "/v1/cluster" else reply.body
 
+    def sweep(day, backup_day, **options):
+        nonlocal backup
+        backup = None if backup_day is None else {"ended_at": 1000 * (NOW + backup_day * DAY)}
+        return bucket.sweep(day, server, **options)
+
     with proxy(node, with_backup) as server:
-        backup = {"ended_at": 1000 * NOW}
-        equal(bucket.sweeps(range(6), server=server, grace=SHORT), {}, "the backups have stopped")
-        backup = None
-        equal(bucket.sweeps(range(6, 12), server=server, grace=SHORT), {}, "the node has lost their time")
-        for day in range(12, 16):
-            backup = {"ended_at": 1000 * (NOW + day * DAY)}
-            equal(bucket.sweep(day, server, grace=SHORT), [name] if day == 15 else [])
+        name = bucket.orphan("team")
+        results = {day: sweep(day, day - day % 7) for day in (*range(6, 69, 7), 68, 69)}
+        equal({day: result for day, result in results.items() if result}, {69: [name]}, "weekly backups")
+
+        early, grace = bucket.orphan("team"), 10 * DAY
+        equal([sweep(70, 70, grace=grace), sweep(78, 70, grace=grace)], [[], []])
+        late = bucket.orphan("team")
+        for day, backup_day in ((79, 70), (150, 70), (151, None), (9000, 152), (-9000, 152)):
+            equal(sweep(day, backup_day, grace=grace), stopped, f"day {day}, with a backup of day {backup_day}")
+
+        # The first new backup displaces only one old one, so the pause does not count.
+        results = [sweep(day, day, grace=grace) for day in (200, 202, 203, 210, 211)]
+        equal(results, [[], [], [early], [], [late]])
+
+        equal(sweep(300, 211), [], "without orphans, nothing waits for a backup")
+        name = bucket.orphan("team")
+        equal([sweep(301, 211), sweep(301, 211, grace=0)], [stopped, [name]])
+
+
+def test_a_full_store_is_swept(node):
+    bucket = Bucket(node)
+    live, _ = bucket.send("team")
+    bucket.orphan("team")
+    equal(bucket.sweeps(range(4), grace=SHORT), {})
+
+    young = bucket.orphan("team")
+    bucket.locked.append("sweep.json")
+    failed = {"error": "sweep_incomplete", "failed": ["sweep.json"]}
+    equal(bucket.sweeps(range(4, 10), grace=SHORT), dict.fromkeys(range(4, 10), failed))
+    equal(list(bucket.objects), [live, young])
+
+
+def test_a_damaged_ledger_stops_a_sweep(node):
+    bucket = Bucket(node)
+    bucket.send("team")
+    file_id = bucket.orphan("team").rpartition("/")[2]
+    bucket.sweep(0)
+
+    good = json.loads(bucket.ledgers["sweep.json"])
+    damaged = [{}, [], 0, None, *({name: good[name] for name in good if name != missing} for missing in good)]
+    damaged += [good | {name: value} for name in good for value in ([], 0.5, 2**53)]
+    damaged += [good | {name: None} for name in good if name != "date"]
+    damaged += [good | {"orphans": {file_id: value}} for value in (None, "0", False)]
+    for text in ("", "{", "[" * 5000, *map(json.dumps, damaged)):
+        bucket.ledgers = {"sweep.json": text}
+        equal(bucket.sweep(0, grace=0), {"error": "bad_ledger"}, text)
+    equal(len(bucket.objects), 2)
+
+
+def test_one_named_file_is_enough_for_all_later_sweeps(node):
+    """The error advises this if messages expire before a sweep sees them."""
+    bucket = Bucket(node)
+    first = bucket.orphan("team")
+    equal(bucket.sweep(0, grace=SHORT), {"error": "wrong_cluster"})
+
+    second, path = bucket.send("team")
+    equal(bucket.sweep(0, grace=SHORT), [])
+    node.ask("DELETE", path, expect=200)
+    equal(bucket.sweeps(range(1, 6), grace=SHORT), {4: [first], 5: [second]})
 
 
 def test_another_cluster_sweeps_nothing(node):
@@ -317,14 +382,25 @@ def test_a_hold_keeps_the_orphans_of_its_channels(node):
     equal(bucket.sweep(0, grace=0), [held])
 
 
+def test_a_hold_on_a_copied_room_keeps_the_orphans_of_its_old_name(node):
+    bucket = Bucket(node)
+    name = bucket.orphan("team")
+    bucket.copy(name, "restored")
+    node.ask("DELETE", f"/v1/channels/{bucket.prefix}restored", expect=200)
+
+    hold = {"channel_id": bucket.prefix[2:] + "restored", "reason": "a case"}
+    node.ask("PUT", "/v1/admin/holds/copy", hold, expect=200)
+    kept = bucket.sweep(0, grace=0)
+    node.ask("DELETE", "/v1/admin/holds/copy?reason=settled", expect=200)
+    equal([kept, bucket.sweep(0, grace=0)], [[], [name]])
+
+
 def test_one_failure_does_not_stop_a_sweep(node):
     bucket, broken = Bucket(node), "restored"
     live, _ = bucket.send("broken")
     locked, free, moved = (bucket.orphan("team") for _ in range(3))
     bucket.locked.append(locked)
-    with tempfile.NamedTemporaryFile("w") as file:
-        print(json.dumps({"payload": moved, "timestamp": int(1000 * NOW)}), file=file, flush=True)
-        run([LETHECTL, "import", file.name, "--channel", bucket.prefix + "restored"], LETHE_SERVER=node.address)
+    bucket.copy(moved, "restored")
 
     def failing(path, reply):
         return None if ":export" in path or f"{broken}/messages" in path else reply.body
@@ -415,8 +491,15 @@ def test_the_example_follows_a_room_to_its_new_name(node):
         check("def main" in tool(CLIENT_PYTHON, EXAMPLE, "read", new, 1), "the file in the new room")
 
         tool(LETHECTL, "delete", new, "--all", "--yes")
+        ledger = os.path.join(folder, "sweep.json")
+        before = os.stat(ledger).st_ino
         tool(CLIENT_PYTHON, EXAMPLE, "sweep", "--grace=0")
         equal(os.listdir(folder), ["sweep.json"], "no folder keeps the name")
+        check(os.stat(ledger).st_ino != before, "the ledger was written in place, so a crash can empty it")
+
+        os.truncate(ledger, 0)
+        status, *output = run([CLIENT_PYTHON, EXAMPLE, "sweep"], may_fail=True, LETHE_SERVER=node.address, FILES=folder)
+        check(status != 0 and "is damaged" in str(output), "an empty ledger:", output)
 
 
 if __name__ == "__main__":

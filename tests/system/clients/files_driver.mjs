@@ -32,8 +32,11 @@ const CALLS = {
         if (bucket.locked.includes(name)) throw new Error("locked");
         delete bucket.objects[name];
       },
-      get: async (name) => bucket.ledgers[name] && Buffer.from(bucket.ledgers[name]),
-      put: async (name, data) => (bucket.ledgers[name] = Buffer.from(data).toString()),
+      get: async (name) => (name in bucket.ledgers ? Buffer.from(bucket.ledgers[name]) : null),
+      async put(name, data) {
+        if (bucket.locked.includes(name)) throw new Error("the store is full");
+        bucket.ledgers[name] = Buffer.from(data).toString();
+      },
     };
     Date.now = () => 1000 * now;
     const client = new Client(server, { token: token ?? undefined, retryFor: 0 });

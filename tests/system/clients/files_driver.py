@@ -35,11 +35,16 @@ def sweep(server, token, now, bucket, options):
             raise PermissionError("locked")
         del bucket["objects"][name]
 
+    def put(name, data):
+        if name in bucket["locked"]:
+            raise OSError("the store is full")
+        bucket["ledgers"][name] = data.decode()
+
     store = types.SimpleNamespace(
         objects=lambda: list(bucket["objects"].items()),
         remove=remove,
-        get=lambda name: bucket["ledgers"].get(name, "").encode() or None,
-        put=lambda name, data: bucket["ledgers"].update({name: data.decode()}),
+        get=lambda name: bucket["ledgers"][name].encode() if name in bucket["ledgers"] else None,
+        put=put,
     )
     lethe.files.time = types.SimpleNamespace(time=lambda: now)
     return {"result": outcome(sweep_files, client_of(server, token), store, **options), "bucket": bucket}

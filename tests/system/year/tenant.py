@@ -394,8 +394,8 @@ class Tenant:
             equal(self.app("download", message.file), message.mark, f"the file {message.file['object']}")
 
     def sweep(self):
-        """A file stays for GRACE_DAYS after its message. It goes within twice that time: a day does not count if its
-        sweep comes before its backup."""
+        """A file stays for GRACE_DAYS after its message. It goes within twice that time: a day does not count if the
+        full backups have stopped."""
         staying, today = set(self.app("sweep", self.prefix)) - {self.ledger}, self.life.today
         self.needed_on |= {message.file["object"]: today for message in self.files()}
         lost = [name for name, day in self.needed_on.items() if name not in staying and today - day <= GRACE_DAYS]

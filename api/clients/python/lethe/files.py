@@ -26,6 +26,7 @@ DAY = 86_400
 # The shipped schedules keep a backup for up to 31 days. An undo from the last of them can bring a message back, and it
 # can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
 GRACE = 62 * DAY
+MAX_BACKUP_GAP = 8  # in days: weekly full backups, of which one is late
 FILE_ID = re.compile(r"sealed-[0-9a-f]{32}")
 OBJECT_NAME = re.compile(rf"([0-9]{{1,3}})/([a-z0-9_/-]+)/({FILE_ID.pattern})")
 
@@ -49,7 +50,7 @@ class ObjectStore(Protocol):
         """Returns the object of this name, or None if there is none. A sweep reads only its ledger."""
 
     def put(self, name: str, data: bytes) -> None:
-        """Creates or replaces an object as a whole. A sweep writes only its ledger."""
+        """Creates or replaces an object in one step. A sweep writes only its ledger."""
 
 
 class Ledger(TypedDict):
@@ -57,7 +58,7 @@ class Ledger(TypedDict):
 
     cluster: str  # the identity of the cluster whose messages name the objects
     has_backups: bool
-    date: int  # the last one that was counted, in days since 1970
+    date: int | None  # the last one that was counted, in days since 1970; None while full backups have stopped
     days: int  # how many were counted
     orphans: dict[str, int]  # for the id of each orphan, `days` when it was found
 
@@ -131,8 +132,10 @@ def sweep_files(
     prefix: reads only these channels, and sweeps only their objects. A limited token needs it.
     grace: in seconds, twice the time for which you keep backups. With 0, an orphan goes at once.
 
-    Raises Invalid, with the code "wrong_cluster", unless the store belongs to this cluster. If some channels or objects
-    fail, it sweeps the others, and raises Incomplete. Its `problem` has `removed`, and the `failures` by name.
+    Raises Invalid, and removes nothing, with the code "wrong_cluster" unless the store belongs to this cluster,
+    "bad_ledger" if the ledger is damaged, and "no_recent_backup" if orphans wait for full backups that have stopped.
+    If some channels or objects fail, it sweeps the others, and raises Incomplete. Its `problem` has `removed`, and the
+    `failures` by name.
     """
     require(grace >= 0, "'grace' must be 0 or more seconds")
     ledger_name = "sweep.json" if prefix is None else path_in(prefix, "sweep.json")
@@ -140,7 +143,7 @@ def sweep_files(
 
     cluster = cluster_of(client, prefix)
     saved = parse_ledger(store.get(ledger_name), ledger_name) if keeps_ledger else None
-    if saved:
+    if saved is not None:
         advice = f"After a restore, remove {ledger_name} from the store when the old backups are gone"
         detail = f"the store belongs to the cluster {saved['cluster']}, not to {cluster['identity']}. {advice}"
         require(saved["cluster"] == cluster["identity"], detail, "wrong_cluster")
@@ -163,28 +166,45 @@ def sweep_files(
     is_home = saved is not None or search.has_found
     if not is_home:
         is_forced = grace == 0 and all(client.channel(one)["last_seq"] for one in {one for _, one, _ in objects})
-        detail = "no message names any object of the store, so it may belong to another cluster"
+        detail = (
+            "no message names any object of the store, so it may belong to another cluster. If it belongs to this one, "
+            "send a file, and sweep while its message exists. Once is enough"
+        )
         require(is_forced, detail, "wrong_cluster")
 
+    orphans = [(name, channel, stored_at) for name, channel, stored_at in objects if id_of(name) in search.unnamed]
+    must_wait = grace > 0 and bool(orphans)
+    require(keeps_ledger or not must_wait, "the store needs 'get' and 'put', so that orphans can age")
+
     ledger = next_ledger(saved, cluster)
+    is_stalled = must_wait and ledger["date"] is None
     earlier, latest = saved["orphans"] if saved else {}, time.time() - grace
     due: dict[str, list[str]] = {}  # the names of objects, by channel
-    for name, channel, stored_at in objects:
+    for name, channel, stored_at in orphans:
         file_id, is_certain = id_of(name), search.covers(channel)
-        if file_id in search.unnamed and (is_certain or file_id in earlier):
-            found_on = ledger["orphans"][file_id] = earlier.get(file_id, ledger["days"])
-            has_waited = grace == 0 or (ledger["days"] - found_on) * DAY > grace
-            if is_certain and has_waited and stored_at <= latest:
-                due.setdefault(channel, []).append(name)
+        if not is_certain and file_id not in earlier:
+            continue
 
-    needs_ledger = grace > 0 and bool(ledger["orphans"])
-    require(keeps_ledger or not needs_ledger, "the store needs 'get' and 'put', so that orphans can age")
+        found_on = ledger["orphans"][file_id] = earlier.get(file_id, ledger["days"])
+        has_waited = grace == 0 or (not is_stalled and (ledger["days"] - found_on) * DAY > grace)
+        if is_certain and has_waited and stored_at <= latest:
+            due.setdefault(channel, []).append(name)
+
+    # The ledger comes last, because a full store has no room for it before. If it is not written, no orphan ages.
+    removed, failures = remove_objects(client, store, due, prefix, dry_run)
     if keeps_ledger and is_home and not dry_run:
-        store.put(ledger_name, json.dumps(ledger).encode())
+        try:
+            store.put(ledger_name, json.dumps(ledger).encode())
+        except Exception as error:  # each store has errors of its own
+            failures[ledger_name] = str(error)
 
-    removed, failures = remove_objects(client, store, due, dry_run)
+    detail = (
+        f"the cluster has no full backup within {MAX_BACKUP_GAP} days of this machine's date, so the orphans stay. "
+        "Make one at least every week. If no backup needs the orphans, sweep with a grace period of 0"
+    )
+    require(not is_stalled, detail, "no_recent_backup")
     if failures := search.failures | failures:
-        detail = f"{len(failures)} channels or objects were not swept, the first because: {[*failures.values()][0]}"
+        detail = f"{len(failures)} channels or objects have failed, the first because: {[*failures.values()][0]}"
         raise Incomplete(problem_of("sweep_incomplete", detail) | {"removed": removed, "failures": failures})
     return removed
 
@@ -204,29 +224,45 @@ def cluster_of(client: Client, prefix: str | None) -> Json:
 
 
 def parse_ledger(data: bytes | None, name: str) -> Ledger | None:
-    if not data:
+    if data is None:
         return None
+
+    def is_whole(value: object) -> bool:
+        return (
+            isinstance(value, (int, float)) and not isinstance(value, bool) and abs(value) < 2**53 and value % 1 == 0
+        )
+
     try:
-        ledger: Ledger = json.loads(data)
-    except ValueError:
-        raise Invalid(problem_of("bad_ledger", f"{name} is damaged: remove it from the store")) from None
+        ledger: Ledger = json.loads(data.decode("utf-8-sig"))
+        is_valid = (
+            isinstance(ledger["cluster"], str)
+            and isinstance(ledger["has_backups"], bool)
+            and isinstance(ledger["orphans"], dict)
+            and (ledger["date"] is None or is_whole(ledger["date"]))
+            and all(map(is_whole, (ledger["days"], *ledger["orphans"].values())))
+        )
+    except (ValueError, RecursionError, TypeError, KeyError):
+        is_valid = False
+    require(is_valid, f"{name} is damaged. If the store belongs to this cluster, remove that object", "bad_ledger")
     return ledger
 
 
 def next_ledger(saved: Ledger | None, cluster: Json) -> Ledger:
     """Returns the ledger for this sweep, still without orphans.
 
-    Only a new backup displaces an old one, so a day counts only if it has a full backup. The clock is for a cluster
-    that has never had one. A sweep counts one day at most, and a date that falls takes one back. So neither a pause
-    nor a wrong clock lets an orphan age early.
+    Only a new backup displaces an old one. So once a cluster has had a full backup, days count only near the last one.
+    That backup also confirms the clock, so a sweep can count several days. Without backups, it counts one at most. A
+    date that falls takes as many back.
     """
-    backup = cluster["last_full_backup"]
+    today, backup = int(time.time() // DAY), cluster["last_full_backup"]
     has_backups = bool(backup or (saved and saved["has_backups"]))
-    date = int((backup["ended_at"] / 1000 if backup else time.time()) // DAY)
-    if saved and has_backups and not backup:
-        date = saved["date"]
+    is_counting = abs(today - backup["ended_at"] // 1000 // DAY) <= MAX_BACKUP_GAP if backup else not has_backups
 
-    days = saved["days"] + max(-1, min(1, date - saved["date"])) if saved else 0
+    days, most = saved["days"] if saved else 0, MAX_BACKUP_GAP if backup else 1
+    if is_counting and saved and saved["date"] is not None:
+        days += max(-most, min(most, today - saved["date"]))
+
+    date = today if is_counting else None
     return {"cluster": cluster["identity"], "has_backups": has_backups, "date": date, "days": days, "orphans": {}}
 
 
@@ -267,15 +303,21 @@ class Search:
 
 
 def remove_objects(
-    client: Client, store: ObjectStore, due: dict[str, list[str]], dry_run: bool
+    client: Client, store: ObjectStore, due: dict[str, list[str]], prefix: str | None, dry_run: bool
 ) -> tuple[list[str], dict[str, str]]:
-    """Returns the names of the removed objects, and the failures."""
+    """Returns the names of the removed objects, and the failures.
+
+    A lawsuit can need an old backup. So an object stays if a channel is held that can have named it: its own, or an
+    imported one.
+    """
+    if due and any(state["held"] and "import_position" in state for state in client.channels(prefix)):
+        return [], {}
+
     removed, failures = [], {}
     for channel, names in due.items():
         try:
-            state: Json = client.channel(channel)
-            if state["held"]:
-                continue  # a lawsuit can need an old backup
+            if client.channel(channel)["held"]:
+                continue
         except LetheError as error:
             client.request("GET", "/v1/cluster")  # as above
             failures[channel] = str(error)

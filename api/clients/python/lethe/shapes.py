@@ -108,6 +108,11 @@ class DeleteStatus(TypedDict):
     confirmed_everywhere: bool | None
 
 
+class ImportPosition(TypedDict):
+    timestamp: int
+    count: int
+
+
 class Channel(TypedDict):
     channel: str
     first_seq: int
@@ -115,6 +120,8 @@ class Channel(TypedDict):
     message_count: int
     bytes: int
     last_timestamp: int
+    held: bool  # whether a legal hold covers it
+    import_position: NotRequired[ImportPosition]  # if messages were imported into it
     etag: NotRequired[str]  # for `if_match`; not in lists
     first_message: NotRequired[Message]  # with `include_first_message`
 

@@ -22,6 +22,8 @@ const DAY = 86_400_000;
  * can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
  */
 const GRACE = 62 * DAY;
+/** In days: weekly full backups, of which one is late. */
+const MAX_BACKUP_GAP = 8;
 const FILE_ID = /sealed-[0-9a-f]{32}/g;
 const OBJECT_NAME = /^(\d{1,3})\/([a-z0-9_/-]+)\/(sealed-[0-9a-f]{32})$/;
 
@@ -45,7 +47,7 @@ export interface ObjectStore {
   remove(name: string): unknown;
   /** Returns nothing if there is no such object. A sweep reads only its ledger. */
   get(name: string): Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>;
-  /** Creates or replaces an object as a whole. A sweep writes only its ledger. */
+  /** Creates or replaces an object in one step. A sweep writes only its ledger. */
   put(name: string, data: Uint8Array): unknown;
 }
 
@@ -62,8 +64,8 @@ interface Ledger {
   /** The identity of the cluster whose messages name the objects. */
   cluster: string;
   has_backups: boolean;
-  /** The last one that was counted, in days since 1970. */
-  date: number;
+  /** The last one that was counted, in days since 1970. Null while full backups have stopped. */
+  date: number | null;
   /** How many were counted. */
   days: number;
   /** For the id of each orphan, `days` when it was found. */
@@ -170,8 +172,10 @@ function fileIdsIn(payload: unknown): string[] {
  *
  * Run it every day. docs/guides/files.md has the rules.
  *
- * Throws Invalid, with the code "wrong_cluster", unless the store belongs to this cluster. If some channels or objects
- * fail, it sweeps the others, and throws Incomplete. Its `problem` has `removed`, and the `failures` by name.
+ * Throws Invalid, and removes nothing, with the code "wrong_cluster" unless the store belongs to this cluster,
+ * "bad_ledger" if the ledger is damaged, and "no_recent_backup" if orphans wait for full backups that have stopped.
+ * If some channels or objects fail, it sweeps the others, and throws Incomplete. Its `problem` has `removed`, and the
+ * `failures` by name.
  */
 export async function sweepFiles(client: Client, store: ObjectStore, options: SweepOptions = {}): Promise<string[]> {
   only(options, ["prefix", "grace", "dryRun"]);
@@ -206,34 +210,49 @@ export async function sweepFiles(client: Client, store: ObjectStore, options: Sw
   const isHome = saved !== null || search.hasFound;
   for (const channel of new Set(isHome ? [] : objects.map((one) => one.channel))) {
     const isForced = grace === 0 && (await client.channel(channel, { signal })).last_seq > 0;
-    demand(isForced, "no message names any object of the store, so it may belong to another cluster", "wrong_cluster");
+    const detail = "no message names any object of the store, so it may belong to another cluster. " +
+      "If it belongs to this one, send a file, and sweep while its message exists. Once is enough";
+    demand(isForced, detail, "wrong_cluster");
   }
 
+  const orphans = objects.filter(({ name }) => search.unnamed.has(idOf(name)));
+  const mustWait = grace > 0 && orphans.length > 0;
+  demand(keepsLedger || !mustWait, "the store needs 'get' and 'put', so that orphans can age");
+
   const ledger = nextLedger(saved, cluster);
+  const isStalled = mustWait && ledger.date === null;
   const earlier = saved?.orphans ?? {};
   const latest = Date.now() - grace;
   const due = new Map<string, string[]>(); // the names of objects, by channel
-  for (const { name, channel, storedAt } of objects) {
+  for (const { name, channel, storedAt } of orphans) {
     const fileId = idOf(name);
     const isCertain = search.covers(channel);
-    if (!search.unnamed.has(fileId) || !(isCertain || fileId in earlier)) continue;
+    if (!isCertain && !(fileId in earlier)) continue;
 
     ledger.orphans[fileId] = earlier[fileId] ?? ledger.days;
-    const hasWaited = grace === 0 || (ledger.days - ledger.orphans[fileId]) * DAY > grace;
+    const hasWaited = grace === 0 || (!isStalled && (ledger.days - ledger.orphans[fileId]) * DAY > grace);
     if (!isCertain || !hasWaited || storedAt > latest) continue;
     if (!due.has(channel)) due.set(channel, []);
     due.get(channel)!.push(name);
   }
 
-  const needsLedger = grace > 0 && Object.keys(ledger.orphans).length > 0;
-  demand(keepsLedger || !needsLedger, "the store needs 'get' and 'put', so that orphans can age");
-  if (keepsLedger && isHome && !dryRun) await store.put(ledgerName, new TextEncoder().encode(JSON.stringify(ledger)));
-
+  // The ledger comes last, because a full store has no room for it before. If it is not written, no orphan ages.
   const { removed, failures: later } = await removeObjects(client, store, due, options);
   const failures = { ...search.failures, ...later };
+  if (keepsLedger && isHome && !dryRun) {
+    try {
+      await store.put(ledgerName, new TextEncoder().encode(JSON.stringify(ledger)));
+    } catch (error) {
+      failures[ledgerName] = String(error);
+    }
+  }
+
+  const detail = `the cluster has no full backup within ${MAX_BACKUP_GAP} days of this machine's date, so the ` +
+    "orphans stay. Make one at least every week. If no backup needs the orphans, sweep with a grace period of 0";
+  demand(!isStalled, detail, "no_recent_backup");
   const causes = Object.values(failures);
   if (causes.length === 0) return removed;
-  const summary = `${causes.length} channels or objects were not swept, the first because: ${causes[0]}`;
+  const summary = `${causes.length} channels or objects have failed, the first because: ${causes[0]}`;
   throw new Incomplete({ ...problemOf("sweep_incomplete", summary), removed, failures });
 }
 
@@ -253,29 +272,41 @@ async function clusterOf(client: Client, { prefix, signal }: SweepOptions): Prom
 }
 
 function parseLedger(data: Uint8Array | null | undefined, name: string): Ledger | null {
-  const text = new TextDecoder().decode(data ?? new Uint8Array());
+  if (data === null || data === undefined) return null;
+
   try {
-    return text ? JSON.parse(text) : null;
+    const ledger: Ledger = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(data));
+    const isValid = typeof ledger.cluster === "string" &&
+      typeof ledger.has_backups === "boolean" &&
+      kindOf(ledger.orphans) === "Object" &&
+      (ledger.date === null || Number.isSafeInteger(ledger.date)) &&
+      [ledger.days, ...Object.values(ledger.orphans)].every(Number.isSafeInteger);
+    if (isValid) return ledger;
   } catch {
-    throw new Invalid(problemOf("bad_ledger", `${name} is damaged: remove it from the store`));
+    // It is no JSON object, which is the same error.
   }
+  const detail = `${name} is damaged. If the store belongs to this cluster, remove that object`;
+  throw new Invalid(problemOf("bad_ledger", detail));
 }
 
 /**
  * Returns the ledger for this sweep, still without orphans.
  *
- * Only a new backup displaces an old one, so a day counts only if it has a full backup. The clock is for a cluster that
- * has never had one. A sweep counts one day at most, and a date that falls takes one back. So neither a pause nor a
- * wrong clock lets an orphan age early.
+ * Only a new backup displaces an old one. So once a cluster has had a full backup, days count only near the last one.
+ * That backup also confirms the clock, so a sweep can count several days. Without backups, it counts one at most. A
+ * date that falls takes as many back.
  */
 function nextLedger(saved: Ledger | null, cluster: Json): Ledger {
+  const today = Math.floor(Date.now() / DAY);
   const backup = cluster.last_full_backup;
   const hasBackups = Boolean(backup || saved?.has_backups);
-  let date = Math.floor((backup ? backup.ended_at : Date.now()) / DAY);
-  if (saved && hasBackups && !backup) date = saved.date;
+  const isCounting = backup ? Math.abs(today - Math.floor(backup.ended_at / DAY)) <= MAX_BACKUP_GAP : !hasBackups;
 
-  const days = saved ? saved.days + Math.sign(date - saved.date) : 0;
-  return { cluster: cluster.identity, has_backups: hasBackups, date, days, orphans: {} };
+  let days = saved?.days ?? 0;
+  const most = backup ? MAX_BACKUP_GAP : 1;
+  if (isCounting && saved && saved.date !== null) days += Math.max(-most, Math.min(most, today - saved.date));
+
+  return { cluster: cluster.identity, has_backups: hasBackups, date: isCounting ? today : null, days, orphans: {} };
 }
 
 /** Returns the text for the failure of one channel. Throws if the sweep cannot go on with the next one. */
@@ -320,7 +351,7 @@ class Search {
         await this.read(client.history(state.channel, { signal }));
       } catch (error) {
         this.failures[state.channel] = await failureOf(error, client, signal);
-        if ("import_position" in state) this.hasMissedImport = true;
+        if (state.import_position) this.hasMissedImport = true;
       }
     }
   }
@@ -334,14 +365,21 @@ class Search {
   }
 }
 
+/**
+ * A lawsuit can need an old backup. So an object stays if a channel is held that can have named it: its own, or an
+ * imported one.
+ */
 async function removeObjects(client: Client, store: ObjectStore, due: Map<string, string[]>, options: SweepOptions) {
-  const { dryRun, signal } = options;
+  const { prefix, dryRun, signal } = options;
   const removed: string[] = [];
   const failures: Record<string, string> = {};
+  for await (const state of due.size > 0 ? client.channels(prefix, { signal }) : []) {
+    if (state.held && state.import_position) return { removed, failures };
+  }
+
   for (const [channel, names] of due) {
     try {
-      const state: Json = await client.channel(channel, { signal });
-      if (state.held) continue; // a lawsuit can need an old backup
+      if ((await client.channel(channel, { signal })).held) continue;
     } catch (error) {
       failures[channel] = await failureOf(error, client, signal);
       continue;

@@ -116,6 +116,10 @@ export interface Channel {
   message_count: number;
   bytes: number;
   last_timestamp: number;
+  /** Whether a legal hold covers it. */
+  held: boolean;
+  /** If messages were imported into it. */
+  import_position?: { timestamp: number; count: number };
   /** For `ifMatch`. Not in lists. */
   etag?: string;
   /** With `includeFirstMessage`. */
