@@ -24,6 +24,7 @@ local POLL_INTERVAL = 0.01
 local FIRST_ATTEMPT = 1 -- the time for one node; it doubles when all nodes were silent
 local RETRY_PAUSE = 0.1
 local GIVE_UP_AFTER = 15
+local QUICK_ATTEMPTS_FOR = 2 -- after a full attempt has found a cluster silent that was down already
 
 local MAX_IDLE_CONNECTIONS = 4 -- for each node
 local RETRIED = { [429] = true, [500] = true, [502] = true, [503] = true, [504] = true }
@@ -165,6 +166,7 @@ function Cluster.new(settings, is_background)
         stalls_until = 0,
         timers_period_ends = 0,
         timers_may_block = 0, -- in this period
+        quick_attempts_until = 0,
         is_down = false, -- the last request gave up
     }, Cluster)
     for _, server in ipairs(settings.servers) do
@@ -286,16 +288,27 @@ function Cluster:try_briefly(timer, request)
     return reply, failure
 end
 
+-- While the cluster is down, a request gets one attempt. Otherwise each message would wait for GIVE_UP_AFTER. If the
+-- nodes are silent, most attempts are also short, so that a queue of messages moves.
+function Cluster:try_once(timer, request)
+    local is_quick = timer.begun < self.quick_attempts_until
+    local reply, failure = self:try_nodes(timer, request, is_quick and SLOW or self.first_attempt, timer.begun)
+    if not reply and not is_quick and now() >= timer.deadline then
+        self.quick_attempts_until = now() + QUICK_ATTEMPTS_FOR
+    end
+    return reply, failure
+end
+
 -- Returns the first reply that is final.
 function Cluster:insist(request)
     local timer = Timer.new(self)
     local reply, failure
     if is_loop_running and not can_suspend() then
         reply, failure = self:try_briefly(timer, request)
+    elseif self.is_down then
+        reply, failure = self:try_once(timer, request)
     else
-        -- While the cluster is down, a request gets one attempt. Otherwise each message would wait for GIVE_UP_AFTER.
-        local gives_up = timer.begun + (self.is_down and 0 or GIVE_UP_AFTER)
-        reply, failure = self:try_nodes(timer, request, self.first_attempt, gives_up)
+        reply, failure = self:try_nodes(timer, request, self.first_attempt, timer.begun + GIVE_UP_AFTER)
         self.is_down = not reply
     end
     return reply or Cluster.fail("unavailable", failure)

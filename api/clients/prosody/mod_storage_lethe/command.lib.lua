@@ -83,6 +83,7 @@ local function copy_store(copier, report, host, store)
             err or "not supported")
     end
 
+    local is_whole = true
     for _, owner in ipairs(sorted_keys(copier:begin_store(host, store, other))) do
         local channel = host.names:channel(owner, store)
         local ok, fault = pcall(copier.copy_archive, copier, channel, owner ~= "" and owner or nil)
@@ -90,13 +91,15 @@ local function copy_store(copier, report, host, store)
             error(fault)
         elseif not ok then
             report:omit("the rest of %s: %s", channel.id, fault)
+            is_whole = false
         end
     end
-    copier:end_store()
+    copier:end_store(is_whole)
 end
 
 local function copy_all(direction, report, other)
-    local copier, hosts = direction.new(report, other), {}
+    local hosts = {}
+    local copier = direction.new(report, other, hosts)
     for _, name in ipairs(sorted_keys(configmanager.getconfig())) do
         if name ~= "*" and configmanager.get(name, "enabled") ~= false then
             hosts[#hosts + 1] = open_host(name, copier, other)
@@ -113,7 +116,7 @@ local function copy_all(direction, report, other)
         end
     end
 
-    copier:finish(hosts)
+    copier:finish()
 
     -- A wrong name or option must not look like a success.
     if report.messages == 0 then

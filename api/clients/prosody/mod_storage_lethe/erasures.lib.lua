@@ -345,6 +345,12 @@ function Erasures:begin(username)
         end
     end
 
+    local erasure = { deleted_at = now(), is_everywhere = self.settings.erases_everywhere }
+    local is_noted, err = Stores.note_erasure(self.host, self.names.sender(jid), erasure)
+    if not is_noted then
+        module:log("error", "Could not note the deletion of %s for later imports: %s", jid, err)
+    end
+
     -- The files stay after the erasure, so their names do not have that of the person.
     lfs.mkdir(self.settings.erasures_folder) -- if that fails, so does writing the file
     lfs.mkdir(self.folder)

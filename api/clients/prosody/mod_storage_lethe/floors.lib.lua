@@ -40,6 +40,10 @@ local function key_of(id)
     return "@" .. sha256(id, true):sub(1, 32)
 end
 
+local function key_of_channel(channel)
+    return key_of(("%d/%s"):format(channel.type, channel.id))
+end
+
 local function copy(value)
     if type(value) ~= "table" then
         return value
@@ -111,7 +115,7 @@ end
 
 -- Calls `change` with the record of a channel, and saves it. It does not suspend, so no other update comes between.
 function Floors:update(channel, change)
-    local key = key_of(channel.path)
+    local key = key_of_channel(channel)
     local record = self:read(key) or { requests = {}, floor = 0, changes = {} }
     record.channel, record.done_at = { type = channel.type, id = channel.id }, nil
     change(record)
@@ -233,7 +237,7 @@ end
 
 -- Returns the record of a channel when it has no more requests, or nil if there is none.
 function Floors:resolve(channel)
-    local key = key_of(channel.path)
+    local key = key_of_channel(channel)
     local record = self:read(key)
     while record and record.requests[1] do
         local request = record.requests[1]
@@ -338,7 +342,7 @@ function Floors:carry_out(channel)
             -- The range includes what is gone already, so that no undo brings that back.
             deleted = deleted + self:delete_in_lethe(channel, { start_seq = 1, end_seq = record.floor })
         end
-        record = not self:finish(key_of(channel.path), record) and self:resolve(channel) or nil
+        record = not self:finish(key_of_channel(channel), record) and self:resolve(channel) or nil
     end
     return deleted
 end

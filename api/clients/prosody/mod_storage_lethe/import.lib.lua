@@ -25,9 +25,12 @@ local PUBLIC_JID = "{http://jabber.org/protocol/muc#user}x/item@jid"
 local Import = {}
 Import.__index = Import
 
-function Import.new(report, from)
+-- hosts: a list that is filled before the first store is copied.
+function Import.new(report, from, hosts)
     local source_name = ("the storage module '%s'"):format(from)
-    return setmetatable({ report = report, from = from, source_name = source_name, rooms = {}, people = {} }, Import)
+    local self = setmetatable({ report = report, from = from, hosts = hosts, source_name = source_name }, Import)
+    self.rooms, self.people, self.erasures = {}, {}, {}
+    return self
 end
 
 ---- Authors -----------------------------------------------------------------------------------------------------------
@@ -92,6 +95,26 @@ function Import:real_jid(nickname, stanza)
         self.counts.anonymous = self.counts.anonymous + 1
     end
     return found
+end
+
+-- Returns the last erasure of a local account, or false.
+function Import:erasure_of(sender)
+    if self.erasures[sender] == nil then
+        local erasure
+        for _, host in ipairs(self.hosts) do
+            local may_be_local = jid.host(sender) == host.name or sender:find("^@") -- a hash hides the host
+            erasure = erasure or may_be_local and Stores.erasure_of(host.others, sender)
+        end
+        self.erasures[sender] = erasure or false
+    end
+    return self.erasures[sender]
+end
+
+-- Whether the erasure of its author or of the owner of its archive would have reached an item in Lethe.
+function Import:is_erased(channel, sender, when)
+    local of_author, of_owner = self:erasure_of(sender), self:erasure_of(channel.account)
+    local is_by_erased = of_author and of_author.is_everywhere and when <= of_author.deleted_at
+    return is_by_erased or of_owner and when <= of_owner.deleted_at
 end
 
 ---- Sending -----------------------------------------------------------------------------------------------------------
@@ -172,7 +195,6 @@ end
 function Import:send_batch(channel, state, messages)
     local floors, counts = self.host.floors, self.counts
     self.report:count(#messages, channel)
-    Deletions.admit(channel.account)
     self.floor = floors:prepare_write(channel)
 
     local is_known = state.last_seq > 0 and known_keys(floors:view(channel, self.store), state, messages) or {}
@@ -202,9 +224,9 @@ function Import:source_items(channel, owner)
         error("cannot read the source: " .. tostring(err), 0)
     end
 
-    -- Prosody 13 passes over the damaged parts of a file in silence.
+    -- Prosody 13 would pass over the damaged parts of a file in silence.
     if self.from == "internal" and select(2, datamanager.list_load(owner, self.host.name, self.store)) then
-        self.report:omit("a part of %s, whose file is damaged", channel.id)
+        error("its file is damaged", 0)
     end
 
     local position = 0
@@ -237,8 +259,9 @@ function Import:copy_archive(channel, owner)
         count = count + 1
 
         local sender, payload = Names.sender(Authors.of(value, real_jid) or self.host.name), Items.PLACEHOLDER
-        if not Deletions.covers({ sender = sender, when = when }) then
+        if not self:is_erased(channel, sender, when) then
             Deletions.admit(sender)
+            Deletions.admit(channel.account)
             payload = Items.payload(channel, key, value, when, with)
             Items.note_later_owner(payload, sender, when)
             bytes = bytes + #(payload.xml or payload.json)
@@ -268,9 +291,10 @@ function Import:begin_store(host, store, source)
     return owners
 end
 
-function Import:end_store()
+-- is_whole: each archive was read to its end.
+function Import:end_store(is_whole)
     local counts, host = self.counts, self.host.name
-    assert(Stores.note_import(self.host.others, self.store, self.from, true))
+    assert(Stores.note_import(self.host.others, self.store, self.from, is_whole))
     if counts.stored + counts.known + counts.forgotten == 0 then
         return
     end
@@ -295,8 +319,8 @@ function Import:end_store()
 end
 
 -- The hosts may have had different storage modules.
-function Import:finish(hosts)
-    for _, host in ipairs(hosts) do
+function Import:finish()
+    for _, host in ipairs(self.hosts) do
         for _, text in ipairs(Stores.not_imported(host.name, host.others)) do
             self.report:omit("%s", text)
         end

@@ -53,8 +53,9 @@ function Rooms.add_hooks(archive)
             return handlers(name, event)
         end
         local channel = archive.names:channel(jid.node(stanza.attr.to), archive.store)
+        local is_client = event.origin.type == "c2s" -- Prosody empties a session when it ends
         return Sends.in_turn(archive.cluster, channel, function()
-            local has_left = event.origin.username and event.origin.destroyed
+            local has_left = is_client and event.origin.destroyed
             return has_left or handlers(name, event)
         end)
     end)

@@ -17,7 +17,7 @@ local Sends = module:require "sends"
 
 -- In seconds:
 local POLL_INTERVAL = 0.02
-local MAX_WAIT = 20 -- of a login or a shutdown. It is longer than a request tries.
+local SHUTDOWN_WAITS = 30 -- for all hosts together; twice as long as a request tries
 
 local shared = module:shared("/*/storage_lethe/sessions")
 
@@ -26,10 +26,16 @@ local function is_suspended(session)
 end
 
 local function wait_while(condition)
-    local gives_up = now() + MAX_WAIT
-    while Cluster.can_suspend() and condition() and now() < gives_up do
+    while Cluster.can_suspend() and condition() do
         Cluster.sleep(POLL_INTERVAL)
     end
+end
+
+local function delay_shutdown_while(condition)
+    shared.stops_at = shared.stops_at or now() + SHUTDOWN_WAITS
+    wait_while(function()
+        return condition() and now() < shared.stops_at
+    end)
 end
 
 local function end_later(session, reason)
@@ -57,7 +63,8 @@ local function on_end(handlers, name, event)
     return Cluster.without_suspending(handlers, name, event)
 end
 
--- A client that reconnects with the same resource makes the server close its old session.
+-- A client that reconnects with the same resource makes the server close its old session. The wait ends, because
+-- a suspended session reads no more, and each of its requests ends.
 local function before_login(event)
     local session, resource = event.session, event.resource and resourceprep(event.resource)
     local address = resource and ("%s@%s/%s"):format(session.username, session.host, resource)
@@ -120,10 +127,10 @@ function Sessions.add_hooks()
 
     -- A shutdown closes all sessions between these two. They can leave offline messages behind.
     module:hook_global("server-stopping", function()
-        wait_while(has_suspended_session)
+        delay_shutdown_while(has_suspended_session)
     end, math.huge)
     module:hook_global("server-stopping", function()
-        wait_while(Sends.are_under_way)
+        delay_shutdown_while(Sends.are_under_way)
     end, -math.huge)
 end
 

@@ -2,6 +2,7 @@
 -- Knows where each host keeps its messages. A certificate must not be saved while some are where no erasure looks.
 local configmanager = require "core.configmanager"
 local modulemanager = require "core.modulemanager"
+local sha256 = require "util.hashes".sha256
 local storagemanager = require "core.storagemanager"
 
 -- For each host and store that a module has opened in Lethe, the `reach` of its settings.
@@ -62,6 +63,22 @@ function Stores.note_import(others, store, driver, is_imported)
     local imports = others.imports:get(nil) or {}
     imports[driver .. "/" .. store] = is_imported or nil
     return others.imports:set(nil, imports)
+end
+
+local function key_of(sender)
+    return "@" .. sha256(sender, true):sub(1, 32)
+end
+
+-- Any other storage may have messages of a deleted account, and be imported at any later time. So the deletion is noted
+-- for good, under a hash of the sender. erasure: { deleted_at, is_everywhere }
+function Stores.note_erasure(host, sender, erasure)
+    return storagemanager.open(host, "lethe_imports"):set(key_of(sender), erasure)
+end
+
+-- Returns what `note_erasure` has noted, or nil.
+function Stores.erasure_of(others, sender)
+    local erasure, err = others.imports:get(key_of(sender))
+    return err and error("cannot read the store lethe_imports: " .. err, 0) or erasure
 end
 
 local function may_have_messages(driver, store)
