@@ -2,7 +2,6 @@
 """What Prosody has deleted is never served again, and nothing else is deleted: under a hold, and while Lethe is slow or
 down. history.py draws such cases at random. These are the ones that need an exact order. run.py runs them."""
 import hashlib
-import re
 import time
 
 from tests.lib import PATIENCE, check, equal, wait_until
@@ -141,7 +140,7 @@ def test_an_ended_room_stays_hidden_when_its_messages_return(site):
 
     (record,) = prosody.data.glob("*/lethe_floors/*.dat")
     check("team" not in record.read_text(), "the record has the name of the room")
-    key = hashlib.sha256(re.sub("%2F", "%2f", site.channel_path(restored, ROOM_LOG)).encode()).hexdigest()[:32]
+    key = hashlib.sha256(f"7/xmpp/{restored.folder.name}/{ROOM_LOG}".encode()).hexdigest()[:32]
     copy = restored.data / record.relative_to(prosody.data).with_name(f"%40{key}.dat")
     copy.parent.mkdir()
     copy.write_text(record.read_text())

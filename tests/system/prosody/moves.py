@@ -63,8 +63,8 @@ def test_an_import_goes_on_after_what_it_cannot_copy(site):
 
     for copied in (5, 0):
         code, output = copy(prosody, "import", "internal")
-        names = [re.search(r'"(.*?)"|/(bob)/', line)[0].strip('"/') for line in left_out(output)]
-        equal((code, sorted(names)), (1, ["bob", "huge", "latin-1"]), output[-2000:])
+        names = [re.search(r'"(.*?)"|/(bob)/|import or remove', line)[0].strip('"/') for line in left_out(output)]
+        equal((code, sorted(names)), (1, ["bob", "huge", "import or remove", "latin-1"]), output[-2000:])
         check(f"archive: {copied} messages copied" in output and "SECRET" not in output, output[-2000:])
     with prosody, Client(prosody, "ann") as ann:
         equal(ann.query().ids, ["1970", "escaped", "future", "last"], "Ann's archive")
@@ -131,6 +131,24 @@ def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
         with prosody, contextlib.closing(Client(prosody, "bob")) as bob:
             wait_for_certificates(prosody, 2)
             equal((bob.archived(), bob.archived(ROOM)), (["kept"], ["kept"]), "the archives")
+
+
+def test_no_later_import_brings_back_a_deleted_account(site):
+    """The old storage gets its messages after the certificates, as when a host was disabled or a file is repaired."""
+    prosody, hour_ago = site.prosody(), int(time.time()) - 3600
+    with prosody:
+        for action in ("delete", "register"):
+            control(prosody, action, "ann")
+        with Client(prosody, "ann") as ann:
+            ann.send(BOB, "new")
+        wait_for_certificates(prosody, 2)
+
+    folder = write_items(prosody, HOST, "archive/ann", [("to-her", hour_ago, BOB, "old")])
+    write_items(prosody, HOST, "archive/bob", [("from-her", hour_ago, ANN, "old")])
+    bobs = folder / "archive/bob.list"
+    bobs.write_text(bobs.read_text().replace('"message", attr = {}', f'"message", attr = {{ from = "{ANN}/phone" }}'))
+    check("0 messages copied" in prosody.ctl("mod_storage_lethe", "import", "internal"), "a message is back")
+    equal(prosody.files_with(ANN), [bobs], "the files with her name")
 
 
 def test_an_import_names_the_storage_that_it_has_not_read(site):

@@ -25,7 +25,10 @@ from .user import ROOM, Phone, User, complete
 ANN, BOB = f"ann@{HOST}", f"bob@{HOST}"
 SQLITE = 'sql = { driver = "SQLite3", database = ":memory:" }\n'
 IS_FULL = os.environ.get("FULL") == "1"
-SLOW = {"test_the_erasure_in_other_archives_can_be_turned_off"}
+SLOW = {
+    "test_the_erasure_in_other_archives_can_be_turned_off",
+    "test_a_client_that_reconnects_during_an_outage_loses_nothing",
+}
 
 
 def delete_ann(prosody):

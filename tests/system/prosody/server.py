@@ -91,7 +91,14 @@ class Prosody:
         def is_listening():
             check(process.poll() is None, f"Prosody has exited:\n{(self.folder / 'output').read_text()[-2000:]}")
             with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", self.port)) == 0
+                if probe.connect_ex(("127.0.0.1", self.port)) != 0:
+                    return False
+
+                # The port opens before the socket of prosodyctl. Only a server that has started closes a connection.
+                probe.settimeout(PATIENCE)
+                probe.shutdown(socket.SHUT_WR)
+                probe.recv(1)
+                return True
 
         with contextlib.ExitStack() as stack:
             process = stack.enter_context(background([*self.command("prosody"), "-F"], self.folder / "output"))

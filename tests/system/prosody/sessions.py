@@ -149,3 +149,30 @@ def test_a_burst_of_fast_requests_does_not_stop_the_server(site):
             first = wait_until(bob.texts, PATIENCE, "the first message arrives")
             check(len(first) < 30, "Bob has waited for all that Prosody had read")
             wait_for_texts(bob, texts)
+
+
+def test_a_join_that_waits_does_not_admit_the_next_owner_of_a_name(site):
+    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "bob") as bob:
+        bob.join(ROOM)
+        ann = Client(prosody, "ann")
+        with network.frozen():
+            bob.begin(message_xml(ROOM, "busy"))
+            ann.begin(f"<presence to='{ROOM}/ann'><x xmlns='{MUC}'/></presence>")
+            for action in ("delete", "register"):
+                control(prosody, action, "ann")
+            new_ann = Client(prosody, "ann")
+        bob.send(ROOM, "secret")
+        equal(new_ann.texts(), [], "what the next owner has received")
+        for client in (ann, new_ann):
+            client.close()
+
+
+def test_a_client_that_reconnects_during_an_outage_loses_nothing(site):
+    texts = [str(number) for number in range(30)]
+    with site.network() as network, site.prosody(network.option) as prosody, Client(prosody, "bob") as bob:
+        ann = Client(prosody, "ann")
+        with network.frozen():
+            ann.begin("".join(message_xml(BOB, text) for text in texts))
+            Client(prosody, "ann").close()
+            equal(bob.texts(), texts, "what Bob has received")
+        ann.close()
