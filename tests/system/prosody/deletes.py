@@ -2,6 +2,9 @@
 """What Prosody has deleted is never served again, and nothing else is deleted: under a hold, and while Lethe is slow or
 down. history.py draws such cases at random. These are the ones that need an exact order. run.py runs them."""
 import hashlib
+import os
+import re
+import signal
 import time
 
 from tests.lib import PATIENCE, check, equal, wait_until
@@ -61,7 +64,6 @@ def test_an_erasure_that_begins_late_spares_the_next_owner(site):
 
 
 def test_a_message_that_arrives_after_the_end_of_its_room_is_not_in_the_next_one(site):
-    """The request waits on the way to the first node, and its retry stores nothing until the room has ended."""
     with site.network() as network, site.prosody(NO_TOMBSTONES + network.option) as prosody:
         with Client(prosody, "ann") as ann, Client(prosody, "bob") as bob, Client(prosody, "cy") as cy:
             for user in (ann, bob):
@@ -75,6 +77,29 @@ def test_a_message_that_arrives_after_the_end_of_its_room_is_not_in_the_next_one
             cy.send(ROOM, "new")
             equal((cy.texts(), cy.archived(ROOM)), (["new"], ["new"]), "what the next owner sees")
             wait_for_count(site, prosody, ROOM_LOG, 1)
+
+
+def test_a_request_that_outlives_prosody_is_not_in_the_next_room(site):
+    """The network loses the request. The test sends it much later, as a frozen node or a proxy can."""
+    with site.network() as network:
+        prosody = site.prosody(NO_TOMBSTONES + network.option)
+        with prosody, Client(prosody, "ann") as ann, Client(prosody, "bob") as bob:
+            for user in (ann, bob):
+                user.join(ROOM)
+            bob.send(ROOM, "early")
+            with network.fault(cut=True):
+                bob.begin(message_xml(ROOM, "late"))
+                ann.ask(destroy_xml(ROOM))
+                os.kill(prosody.pid, signal.SIGKILL)
+        client_msg_no = re.search(r'"client_msg_no"] = "(.*?)"', waiting_deletes(prosody)[0].read_text())[1]
+
+        with prosody, Client(prosody, "cy") as cy:
+            cy.join(ROOM, history=5)
+            late = stored("late", int(time.time()), "message<groupchat")
+            site.store(
+                prosody, ROOM_LOG, [{"from_uid": BOB, "client_msg_no": client_msg_no, "payload": late["payload"]}]
+            )
+            equal(cy.archived(ROOM), [], "what the next owner reads")
 
 
 def test_an_expiry_that_finds_no_node_holds_and_is_done_later(site):
