@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sessions begin and end while they wait for Lethe, and no message is lost or repeated. run.py runs these tests."""
 import socket
-import time
 
 from tests.lib import PATIENCE, check, equal, wait_until
 
@@ -144,12 +143,11 @@ def test_who_joins_a_busy_room_gets_each_message_once_and_in_order(site):
 def test_a_burst_of_fast_requests_does_not_stop_the_server(site):
     """Each request is too fast to be suspended for its own sake. Prosody needs two reads for the burst."""
     with site.network() as network, site.prosody(network.option) as prosody:
-        with Client(prosody, "ann") as ann, Client(prosody, "bob") as bob, network.fault(delay=0.005):
-            texts = [str(number) for number in range(120)]
-            time.sleep(2)  # after the slow first requests of a start, the module suspends all for a second
+        with Client(prosody, "ann") as ann, Client(prosody, "bob") as bob, network.fault(delay=0.01):
+            texts = [str(number) for number in range(70)]
             ann.write("".join(message_xml(BOB, text) for text in texts))
             first = wait_until(bob.texts, PATIENCE, "the first message arrives")
-            check(len(first) < 90, "Bob has waited for all that Prosody had read")
+            check(len(first) < 50, "Bob has waited for all that Prosody had read")
             wait_for_texts(bob, texts)
 
 

@@ -84,7 +84,8 @@ local function has_suspended_session()
     return false
 end
 
--- Prosody reads 8 kB at a time. It forgets the rest in the buffer of the socket if the session is suspended in between.
+-- Prosody reads a few kilobytes at a time. It forgets the rest in the buffer of the socket if the session is suspended
+-- in between.
 local function read_rest_later(data, session)
     local conn = session.conn
     local socket = conn and conn.pausefor and conn:socket()
