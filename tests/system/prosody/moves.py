@@ -137,18 +137,21 @@ def test_no_later_import_brings_back_a_deleted_account(site):
     """The old storage gets its messages after the certificates, as when a host was disabled or a file is repaired."""
     prosody, hour_ago = site.prosody(), int(time.time()) - 3600
     with prosody:
+        control(prosody, "delete", "cy")
         for action in ("delete", "register"):
             control(prosody, action, "ann")
         with Client(prosody, "ann") as ann:
             ann.send(BOB, "new")
-        wait_for_certificates(prosody, 2)
+        wait_for_certificates(prosody, 4)
 
+    write_items(prosody, HOST, "archive/cy", [("to-him", hour_ago, BOB, "old")])
     folder = write_items(prosody, HOST, "archive/ann", [("to-her", hour_ago, BOB, "old")])
     write_items(prosody, HOST, "archive/bob", [("from-her", hour_ago, ANN, "old")])
     bobs = folder / "archive/bob.list"
     bobs.write_text(bobs.read_text().replace('"message", attr = {}', f'"message", attr = {{ from = "{ANN}/phone" }}'))
     check("0 messages copied" in prosody.ctl("mod_storage_lethe", "import", "internal"), "a message is back")
     equal(prosody.files_with(ANN), [bobs], "the files with her name")
+    equal(site.channel(prosody, f"{HOST}/cy/archive")["last_seq"], 0, "the last seq in the channel with Cy's name")
 
 
 def test_an_import_names_the_storage_that_it_has_not_read(site):

@@ -110,11 +110,15 @@ function Import:erasure_of(sender)
     return self.erasures[sender]
 end
 
--- Whether the erasure of its author or of the owner of its archive would have reached an item in Lethe.
-function Import:is_erased(channel, sender, when)
-    local of_author, of_owner = self:erasure_of(sender), self:erasure_of(channel.account)
-    local is_by_erased = of_author and of_author.is_everywhere and when <= of_author.deleted_at
-    return is_by_erased or of_owner and when <= of_owner.deleted_at
+-- Whether an item of this time was in the archive when its owner was erased.
+function Import:is_of_erased_owner(channel, when)
+    local erasure = self:erasure_of(channel.account)
+    return erasure and when <= erasure.deleted_at
+end
+
+function Import:is_of_erased_author(sender, when)
+    local erasure = self:erasure_of(sender)
+    return erasure and erasure.is_everywhere and when <= erasure.deleted_at
 end
 
 ---- Sending -----------------------------------------------------------------------------------------------------------
@@ -211,7 +215,11 @@ function Import:send_batch(channel, state, messages)
     -- The import position must pass what was withheld. A later import may no longer know that it was erased.
     if wanted[#wanted] ~= last then
         last.from_uid, last.payload, last.ttl = Names.sender(self.host.name), Items.PLACEHOLDER, 1
-        self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
+        local reply = self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
+        local result = reply.results[1]
+        if result.status >= 300 and result.code ~= "seq_skipped" then
+            self.host.cluster.fail(tostring(result.code), tostring(result.detail), result.status)
+        end
     end
 end
 
@@ -243,11 +251,22 @@ function Import:source_items(channel, owner)
     end
 end
 
-function Import:copy_archive(channel, owner)
-    local function real_jid(nickname, stanza)
+-- Returns the message for an item. It has a placeholder if the author was erased.
+function Import:message_for(channel, position, key, value, when, with)
+    local author = Authors.of(value, function(nickname, stanza)
         return self:real_jid(nickname, stanza)
+    end)
+    local sender, payload = Names.sender(author or self.host.name), Items.PLACEHOLDER
+    if not self:is_of_erased_author(sender, when) then
+        Deletions.admit(sender)
+        Deletions.admit(channel.account)
+        payload = Items.payload(channel, key, value, when, with)
+        Items.note_later_owner(payload, sender, when)
     end
+    return { from_uid = sender, timestamp = position.timestamp, import_position = position, payload = payload }
+end
 
+function Import:copy_archive(channel, owner)
     local state = self.host.cluster:call("GET", channel.path)
 
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
@@ -258,16 +277,17 @@ function Import:copy_archive(channel, owner)
         end
         count = count + 1
 
-        local sender, payload = Names.sender(Authors.of(value, real_jid) or self.host.name), Items.PLACEHOLDER
-        if not self:is_erased(channel, sender, when) then
-            Deletions.admit(sender)
-            Deletions.admit(channel.account)
-            payload = Items.payload(channel, key, value, when, with)
-            Items.note_later_owner(payload, sender, when)
-            bytes = bytes + #(payload.xml or payload.json)
+        -- Even a placeholder would bring back the name of an erased owner, which is in that of the channel.
+        if self:is_of_erased_owner(channel, when) then
+            self.counts.known = self.counts.known + 1
+            self.report:count(1, channel)
+        else
+            local message = self:message_for(channel, { timestamp = latest, count = count }, key, value, when, with)
+            messages[#messages + 1] = message
+            if message.payload ~= Items.PLACEHOLDER then
+                bytes = bytes + #(message.payload.xml or message.payload.json)
+            end
         end
-        local position = { timestamp = latest, count = count }
-        table.insert(messages, { from_uid = sender, timestamp = latest, import_position = position, payload = payload })
 
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
             self:send_batch(channel, state, messages)
