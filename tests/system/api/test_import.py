@@ -632,6 +632,7 @@ def test_odd_exports_of_slack(daemon):
         (good | {"./ku\u0308che/2016-04-08.json": day("b"), "top/__MACOSX/küche/._2016-04-08.json": "x"}, "ab", None),
         (good | {later: json.dumps(day("b")).encode("utf-16")}, "ab", None),
         (good | {"küche/2016-04-08 (1).json": day("b")}, "ab", None),
+        (good | {"küche/canvas_in_the_conversation.json": [{"user": "USLACKBOT", "text": "no message"}]}, "a", None),
         (good | {later: day(["b"])}, 'a["b"]', None),
         (two | {"küche/2016-04-01.json": '[{"text": "secret', later: day("b")}, "z", "channel 2/C1 is left out"),
         (two | {later: day("b"), "./" + later: day("c")}, "z", "channel 2/C1 is left out"),
