@@ -80,8 +80,11 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
         err = finish_call(req, reader, why);
     } else {
         if (!reader->by_call) {
-            bool is_current = node_is_current(http_node(req->http), req->slot);
+            /* A read can take long, so the replica must be current both before and after it. */
+            bool was_current = node_is_current(http_node(req->http), req->slot);
             err = read_here(req, reader, why);
+            bool is_current = was_current && node_is_current(http_node(req->http), req->slot);
+
             reader->served_by = node_self(http_node(req->http));
             bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
             reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
