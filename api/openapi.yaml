@@ -203,6 +203,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -222,6 +226,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -271,6 +279,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -308,6 +320,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -355,6 +371,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -391,6 +411,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -461,6 +485,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -495,6 +523,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -535,6 +567,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -569,6 +605,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             Lethe-Next-Cursor:
@@ -604,6 +644,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -639,6 +683,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1592,6 +1640,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1709,6 +1761,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1749,6 +1805,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1777,6 +1837,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1802,6 +1866,10 @@ paths:
               $ref: '#/components/headers/RequestId'
             Lethe-Node:
               $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -6515,6 +6583,10 @@ components:
           $ref: '#/components/headers/RequestId'
         Lethe-Node:
           $ref: '#/components/headers/Node'
+        Lethe-Leader:
+          $ref: '#/components/headers/Leader'
+        Lethe-Slot-Count:
+          $ref: '#/components/headers/SlotCount'
         Lethe-Applied-Index:
           $ref: '#/components/headers/AppliedIndex'
         Retry-After:
@@ -6553,6 +6625,10 @@ components:
           $ref: '#/components/headers/RequestId'
         Lethe-Node:
           $ref: '#/components/headers/Node'
+        Lethe-Leader:
+          $ref: '#/components/headers/Leader'
+        Lethe-Slot-Count:
+          $ref: '#/components/headers/SlotCount'
         Lethe-Applied-Index:
           $ref: '#/components/headers/AppliedIndex'
         ETag:
@@ -7015,6 +7091,22 @@ components:
       schema:
         type: integer
         format: int64
+    Leader:
+      description: >-
+        The node that leads the slot of the channel in the path, as far as the replying node knows. It is a hint: a
+        request that is sent to this node need not be forwarded. Absent if no leader is known, or if the request was
+        refused before it reached the slot.
+      schema:
+        type: integer
+        format: int64
+    SlotCount:
+      description: >-
+        The number of slots; sent with `Lethe-Leader`. The slot of a channel is the CRC-32 of its id in UTF-8, modulo
+        this number.
+      schema:
+        type: integer
+        minimum: 1
+        maximum: 4096
     AppliedIndex:
       description: >-
         The log index of the slot that this reply shows, or that contains the write. A read at any node with this

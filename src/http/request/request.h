@@ -96,6 +96,7 @@ struct request {
     /* values of the placeholders in the route's path */
     struct channel channel;
     uint32_t slot;
+    bool has_channel_in_path;
     uint64_t number;   /* {message_seq} or {node_id} */
     struct bytes name; /* any other placeholder, such as {job_id} */
 
@@ -125,7 +126,8 @@ struct request {
     const char *location, *retry_after; /* header values, borrowed or in arena; NULL: no such header */
     bool has_applied_index;
     uint64_t applied_index;
-    char etag[40]; /* including quotes; "" if there is none */
+    node_id leader; /* set by the server: who leads the slot of the channel in the path; 0: unknown */
+    char etag[40];  /* including quotes; "" if there is none */
     struct {
         const char *name, *value;
     } extra[REQUEST_EXTRA_HEADERS_MAX];

@@ -10,9 +10,8 @@
 
 /* Reply headers that scripts may read, in addition to those that are always allowed. */
 static const char exposed[] =
-    "Allow, ETag, Lethe-Applied-Index, Lethe-Message-Id, "
-    "Lethe-Next-Cursor, Lethe-Node, "
-    "Lethe-Message-Version, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
+    "Allow, ETag, Lethe-Applied-Index, Lethe-Leader, Lethe-Message-Id, Lethe-Message-Version, Lethe-Next-Cursor, "
+    "Lethe-Node, Lethe-Slot-Count, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in head.c). */
 static const char taken[] =
     "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Traceparent, "

@@ -92,6 +92,16 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     atomic_fetch_sub_explicit(&loop->requests, 1, memory_order_relaxed);
 }
 
+/* Remembers which leader the finished calls have found for the channel in the path. The reply names it, so that the
+ * client can send its next request there. A request that is refused before any call, as without access, learns
+ * nothing. */
+static void note_leader(struct request *req)
+{
+    for (uint32_t i = 0; req->has_channel_in_path && i < req->calls_count; i++)
+        if (req->calls[i].slot == req->slot)
+            req->leader = req->calls[i].leader;
+}
+
 static enum MHD_Result run(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0);
@@ -293,6 +303,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         if (ex->req.is_reader && connection_with(ex)->is_closing)
             return MHD_NO;
         exchange_keep_answers(ex);
+        note_leader(&ex->req);
         if (!can_continue(ex))
             return run(ex, refuse_run);
         exchange_read_ahead(ex);

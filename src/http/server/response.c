@@ -50,6 +50,10 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
+    if (ex->req.leader != 0) {
+        ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));
+        ok &= add_header(response, "Lethe-Slot-Count", digits_of(node_slot_count(http_node(ex->req.http)), number));
+    }
     if (ex->req.has_applied_index)
         ok &= add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
     ok &= add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);

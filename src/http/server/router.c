@@ -106,6 +106,7 @@ static enum err read_channel_type(struct request *req, struct bytes value, struc
 static enum err read_channel_id(struct request *req, struct bytes value, struct why *why)
 {
     req->channel.id = value;
+    req->has_channel_in_path = true;
     req->slot = 0;
     enum err err = channel_check(req->channel, why);
     if (err == OK)

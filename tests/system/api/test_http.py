@@ -31,6 +31,25 @@ def test_head_and_options(daemon):
     client.ask("HEAD", "/v1/channels/2/head/messages/9", expect=404)
 
 
+def test_a_reply_for_a_channel_names_its_leader(daemon):
+    client = Client(daemon)
+    slot_count = client.ask("GET", "/v1/cluster", expect=200).json["slots"]["total"]
+    channel = "/v1/channels/2/hinted"
+    for reply in (
+        client.post(f"{channel}/messages", {"payload": "hi"}, expect=201),
+        client.post(f"{channel}/messages:batch", {"messages": [{"payload": "hi"}]}),
+        client.ask("GET", f"{channel}/messages", expect=200),
+        client.ask("DELETE", f"{channel}/messages/1", expect=200),
+        client.ask("GET", f"{channel}/messages/1", expect=410),
+        client.ask("DELETE", channel, expect=200),
+    ):
+        equal(reply.headers.get("lethe-leader"), reply.headers["lethe-node"], reply)
+        equal(reply.headers.get("lethe-slot-count"), str(slot_count), reply)
+
+    for target in ("/v1/channels", "/v1/deletes?channel_type=2&channel_id=hinted", "/v1/slots/0"):
+        check("lethe-leader" not in client.ask("GET", target, expect=200).headers, target)
+
+
 def test_methods(daemon):
     client = Client(daemon)
     for method, target in [
