@@ -1,87 +1,153 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* --leaders: finds the channels whose slots each target leads. A client that uses only those channels needs no node to
- * forward its requests. Leaders are read once; after a change, requests are forwarded as usual. */
-#include <stdio.h>
+/* Implements leaders.h. All shared values are separate atomics. A thread can therefore see a leader that belongs to
+ * another number of slots, but that costs only a forwarded request. */
+#include "load/leaders.h"
 
 #include "base/alloc.h"
 #include "base/channel.h"
-#include "load/load.h"
 #include "client/client.h"
-#include "text/jtree.h"
+#include "sys/clock.h"
+#include "sys/thread.h"
 
-/* Gets a JSON document. The caller frees *ret. */
-static enum err get_json(struct client *client, const char *path, json_t **ret, struct why *why)
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+/* Together, the first two are about as long as the other nodes need to replace a frozen leader. */
+enum { QUIET_MS = 500, PROBE_TIMEOUT_MS = 1000, WATCH_PAUSE_US = 50000 };
+
+enum health {
+    HEALTH_UP,
+    HEALTH_FAILED, /* a connection to it broke */
+    HEALTH_SILENT  /* the watcher got no reply */
+};
+
+struct known_target {
+    atomic_uint_fast64_t node;     /* 0: unknown */
+    atomic_uint_fast64_t heard_ms; /* monotonic time of its last reply */
+    _Atomic enum health health;
+    struct client *prober; /* owned. Thread: the watcher */
+};
+
+struct leaders {
+    struct known_target *targets; /* owned */
+    size_t targets_count;
+    atomic_uint slot_count;                  /* 0: unknown */
+    atomic_uint_fast64_t of_slot[SLOTS_MAX]; /* the node that leads each slot; 0: unknown */
+    struct thread watcher;
+    atomic_bool is_stopping;
+};
+
+static void note_alive(struct known_target *target)
 {
-    const struct client_request request = {
-        .method = CLIENT_GET, .path = path, .accept = "application/json", .may_repeat = true};
+    target->heard_ms = clock_mono_ms();
+    target->health = HEALTH_UP;
+}
+
+static void probe(struct known_target *target)
+{
+    const struct client_request request = {.method = CLIENT_GET, .path = "/livez", .accept = "text/plain"};
+    uint64_t heard_before_ms = target->heard_ms;
     struct client_reply reply;
+    struct why why;
     client_reply_init(&reply);
-    enum err err = client_call(client, &request, &reply, why);
-    if (err == OK && reply.status != 200)
-        err = why_set(why, ERR_IO, "--leaders: GET %s returned status %d", path, reply.status);
-    if (err == OK)
-        err = jtree_parse(buf_bytes(&reply.body), ret, why);
+    enum err err = client_call(target->prober, &request, &reply, &why);
     client_reply_done(&reply);
-    return err;
+
+    /* A target that has answered a client meanwhile is only slow. */
+    if (err == OK)
+        note_alive(target);
+    else if (target->heard_ms == heard_before_ms)
+        target->health = HEALTH_SILENT;
 }
 
-static enum err read_node(struct client *client, uint64_t *ret_id, uint32_t *ret_slot_count, struct why *why)
+static void watch(void *arg)
 {
-    json_t *cluster = NULL;
-    enum err err = get_json(client, "/v1/cluster", &cluster, why);
-    if (err != OK)
-        return err;
-    uint64_t count = jtree_get_u64(json_object_get(cluster, "slots"), "total", 0);
-    *ret_id = 0;
-    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
-        if (jtree_get_bool(node, "self", false))
-            *ret_id = jtree_get_u64(node, "id", 0);
+    struct leaders *leaders = arg;
+    while (!leaders->is_stopping) {
+        usleep(WATCH_PAUSE_US);
+        for (size_t i = 0; i < leaders->targets_count && !leaders->is_stopping; i++)
+            if (leaders->targets[i].heard_ms + QUIET_MS <= clock_mono_ms())
+                probe(&leaders->targets[i]);
     }
-    json_decref(cluster);
-    if (*ret_id == 0 || count == 0 || count > SLOTS_MAX)
-        return why_set(why, ERR_BAD_FORMAT, "--leaders: GET /v1/cluster has no valid node id or number of slots");
-    *ret_slot_count = (uint32_t)count;
+}
+
+enum err leaders_start(const struct bench_options *options, struct leaders **ret)
+{
+    struct leaders *leaders = alloc_zero(sizeof(*leaders));
+    leaders->targets_count = options->targets.count;
+    leaders->targets = alloc_array(leaders->targets_count, sizeof(*leaders->targets));
+    for (size_t i = 0; i < leaders->targets_count; i++) {
+        leaders->targets[i].prober = bench_client_new(options, i, 1, PROBE_TIMEOUT_MS);
+        note_alive(&leaders->targets[i]);
+    }
+
+    enum err err = thread_start(&leaders->watcher, "watcher", watch, leaders);
+    if (err != OK) {
+        leaders_stop(leaders);
+        return err;
+    }
+    *ret = leaders;
     return OK;
 }
 
-static enum err read_leads(struct client *client, bool ret_leads[SLOTS_MAX], uint32_t *ret_slot_count, struct why *why)
+void leaders_stop(struct leaders *leaders)
 {
-    uint64_t id = 0;
-    enum err err = read_node(client, &id, ret_slot_count, why);
-    for (uint32_t i = 0; err == OK && i < *ret_slot_count; i++) {
-        char path[32];
-        json_t *slot = NULL;
-        snprintf(path, sizeof(path), "/v1/slots/%u", i);
-        err = get_json(client, path, &slot, why);
-        ret_leads[i] = jtree_get_u64(slot, "leader", 0) == id;
-        json_decref(slot);
-    }
-    return err;
+    if (leaders == NULL)
+        return;
+    leaders->is_stopping = true;
+    thread_join(&leaders->watcher);
+
+    for (size_t i = 0; i < leaders->targets_count; i++)
+        client_free(leaders->targets[i].prober);
+    free(leaders->targets);
+    free(leaders);
 }
 
-enum err load_find_led_channels(struct load *load, size_t index, struct why *why)
+size_t leaders_choose(struct leaders *leaders, struct bytes channel_id, size_t home)
 {
-    struct load_target *target = &load->targets[index];
-    bool leads[SLOTS_MAX];
-    uint32_t slot_count = 0;
-    struct client *client = bench_client_new(load->options, index, 1, 5000);
-    enum err err = read_leads(client, leads, &slot_count, why);
-    client_free(client);
-    if (err != OK)
-        return err;
-    struct buf id = BUF_INIT;
-    target->channels = alloc_array(load->head->channels, sizeof(*target->channels));
-    for (uint32_t i = 0; i < load->head->channels; i++) {
-        buf_clear(&id);
-        buf_printf(&id, "%s%u", load->head->prefix, i);
-        if (leads[channel_slot((struct channel){.id = buf_bytes(&id)}, slot_count)])
-            target->channels[target->channels_count++] = i;
+    uint32_t slot_count = leaders->slot_count;
+    if (slot_count == 0 || channel_id.len == 0)
+        return home;
+    uint64_t leader = leaders->of_slot[channel_slot((struct channel){.id = channel_id}, slot_count)];
+    if (leader == 0)
+        return home;
+
+    /* If no target is known to be the leader, try one that has not told its id yet. Its reply will. */
+    size_t fallback = home;
+    for (size_t i = 0; i < leaders->targets_count; i++) {
+        const struct known_target *target = &leaders->targets[i];
+        if (target->health != HEALTH_UP)
+            continue;
+        if (target->node == leader)
+            return i;
+        if (target->node == 0)
+            fallback = i;
     }
-    buf_done(&id);
-    if (target->channels_count == 0)
-        return why_set(why, ERR_NOT_FOUND,
-                       "--leaders: %.100s leads none of the channels; use more --channels, or wait "
-                       "until it leads slots",
-                       target->host);
-    return OK;
+    return fallback;
+}
+
+void leaders_note_reply(struct leaders *leaders, size_t target, struct bytes channel_id, const struct reply *reply)
+{
+    leaders->targets[target].node = reply->node;
+    note_alive(&leaders->targets[target]);
+
+    if (reply->slot_count != 0)
+        leaders->slot_count = reply->slot_count;
+
+    /* A reply without a leader, as from a node that stops, makes the next request go to its client's own target. */
+    uint32_t slot_count = leaders->slot_count;
+    if (slot_count != 0 && channel_id.len > 0)
+        leaders->of_slot[channel_slot((struct channel){.id = channel_id}, slot_count)] = reply->leader;
+}
+
+void leaders_note_failure(struct leaders *leaders, size_t target)
+{
+    enum health up = HEALTH_UP; /* a silent target stays silent */
+    atomic_compare_exchange_strong(&leaders->targets[target].health, &up, HEALTH_FAILED);
+}
+
+bool leaders_is_silent(struct leaders *leaders, size_t target)
+{
+    return leaders->targets[target].health == HEALTH_SILENT;
 }

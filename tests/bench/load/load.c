@@ -4,6 +4,9 @@
  * a server. The outcome of its request is then unknown. Deletes, and messages with a client_msg_no, are sent again
  * until they are answered or the run ends.
  *
+ * Each request goes to the target that leads its channel (leaders.h). So the connections of a worker share their
+ * sockets (struct link): one that changes its target leaves its link to the others, and takes one of theirs.
+ *
  * The time from start_us to measure_us is the warm-up. Only requests answered between measure_us and end_us are
  * measured, but the journal records all writes. After end_us no request starts; those in progress may run until
  * their time limit. */
@@ -11,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/rng.h"
+#include "load/leaders.h"
 #include "load/reply.h"
 #include "load/tls.h"
 #include "client/url.h"
@@ -46,7 +50,8 @@ struct worker {
     size_t connections_count, finished;
     struct connection **idle; /* owned; fixed rate: connections without a request */
     size_t idle_count;
-    uint64_t planned, rate; /* at a fixed rate: requests scheduled so far, and requests per second */
+    struct list *unused_links; /* owned; for each target, a list of struct link */
+    uint64_t planned, rate;    /* at a fixed rate: requests scheduled so far, and requests per second */
     struct load_counts counts;
     struct buf lines, scratch; /* owned; journal events not yet written, and a buffer for chunked bodies */
     struct buf body, payload;  /* owned; for writing requests */
@@ -114,8 +119,6 @@ enum err load_init(struct load *load, const struct bench_options *options, const
             return err;
         if (load->targets[i].is_tls && load->tls == NULL)
             err = tls_new(options->ca_file, options->is_insecure, &load->tls, why);
-        if (err == OK && options->uses_leaders && !is_preload)
-            err = load_find_led_channels(load, i, why);
         if (err != OK)
             return err;
     }
@@ -124,8 +127,6 @@ enum err load_init(struct load *load, const struct bench_options *options, const
 
 void load_done(struct load *load)
 {
-    for (size_t i = 0; i < load->targets_count; i++)
-        free(load->targets[i].channels);
     free(load->targets);
     chat_done(&load->chat);
     buf_done(&load->encoded_prefix);
@@ -135,48 +136,90 @@ void load_done(struct load *load)
 
 /* ---- connections -------------------------------------------------------------------------------- */
 
+static void free_link(struct link *link)
+{
+    list_remove(&link->item);
+    event_free(link->read_event);
+    event_free(link->write_event);
+    tls_close(link->session);
+    close(link->fd);
+    free(link);
+}
+
 static void close_connection(struct connection *connection)
 {
-    if (connection->read_event != NULL)
-        event_free(connection->read_event);
-    if (connection->write_event != NULL)
-        event_free(connection->write_event);
-    tls_close(connection->session);
-    connection->session = NULL;
-    if (connection->fd >= 0)
-        close(connection->fd);
-    connection->read_event = connection->write_event = NULL;
-    connection->fd = -1;
+    if (connection->link != NULL)
+        free_link(connection->link);
+    connection->link = NULL;
     connection->state = CONNECTION_CLOSED;
     buf_clear(&connection->in);
 }
 
-static void open_connection(struct connection *connection)
+/* After a failure, continues at the client's own target, or at the next one if that has failed. */
+static void leave_target(struct connection *connection)
 {
     struct load *load = connection->worker->load;
-    const struct load_target *target = &load->targets[connection->target];
-    int one = 1;
+    if (load->leaders != NULL)
+        leaders_note_failure(load->leaders, connection->target);
+
+    if (connection->target == connection->home)
+        connection->home = (connection->home + 1) % load->targets_count;
+    connection->target = connection->home;
+    connection->not_before_us = clock_mono_us() + PAUSE_US;
+}
+
+static void open_connection(struct connection *connection)
+{
+    struct worker *worker = connection->worker;
+    const struct load_target *target = &worker->load->targets[connection->target];
     int fd = socket(target->address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return; /* on_tick tries again */
-    connection->fd = fd;
-    connection->started_us = clock_mono_us();
+
+    int one = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     int code = connect(fd, (const struct sockaddr *)&target->address, target->address_len);
     if (code != 0 && errno != EINPROGRESS) {
-        close_connection(connection);
-        connection->target = (connection->target + 1) % load->targets_count;
-        connection->not_before_us = clock_mono_us() + PAUSE_US;
+        close(fd);
+        leave_target(connection);
         return;
     }
-    connection->state = CONNECTION_OPENING;
+
+    struct link *link = alloc_zero(sizeof(*link));
+    *link = (struct link){.target = connection->target, .fd = fd, .user = connection};
+    list_init(&link->item);
     if (target->is_tls)
-        connection->session = tls_open(load->tls, fd, target->name);
-    connection->read_event = event_new(connection->worker->base, fd, EV_READ | EV_PERSIST, on_readable, connection);
-    connection->write_event = event_new(connection->worker->base, fd, EV_WRITE, on_writable, connection);
-    assert(connection->read_event != NULL && connection->write_event != NULL && "out of memory");
-    event_add(connection->read_event, NULL);
-    event_add(connection->write_event, NULL);
+        link->session = tls_open(worker->load->tls, fd, target->name);
+    link->read_event = event_new(worker->base, fd, EV_READ | EV_PERSIST, on_readable, link);
+    link->write_event = event_new(worker->base, fd, EV_WRITE, on_writable, link);
+    assert(link->read_event != NULL && link->write_event != NULL && "out of memory");
+    event_add(link->read_event, NULL);
+    event_add(link->write_event, NULL);
+
+    connection->link = link;
+    connection->state = CONNECTION_OPENING;
+    connection->started_us = clock_mono_us();
+}
+
+/* Exchanges the link of an idle connection for one to connection->target. If there is none to take, the connection
+ * becomes CLOSED. */
+static void change_link(struct connection *connection)
+{
+    struct list *unused = connection->worker->unused_links;
+    struct link *link = connection->link;
+    link->user = NULL;
+    event_del(link->write_event);
+    list_append(&unused[link->target], &link->item);
+    connection->link = NULL;
+    close_connection(connection);
+
+    struct list *item = list_first(&unused[connection->target]);
+    if (item == NULL)
+        return;
+    list_remove(item);
+    connection->link = CONTAINER_OF(item, struct link, item);
+    connection->link->user = connection;
+    connection->state = CONNECTION_IDLE;
 }
 
 static void finish(struct connection *connection)
@@ -245,11 +288,9 @@ static enum load_outcome settle(struct connection *connection, int status, struc
 static void break_connection(struct connection *connection)
 {
     struct worker *worker = connection->worker;
-    struct load *load = worker->load;
     bool was_open = connection->state != CONNECTION_OPENING;
     close_connection(connection);
-    connection->target = (connection->target + 1) % load->targets_count;
-    connection->not_before_us = clock_mono_us() + PAUSE_US;
+    leave_target(connection);
     if (!connection->has_request)
         return;
     worker->counts.broken++;
@@ -276,6 +317,9 @@ static void take_reply(struct connection *connection, const struct reply *reply)
     struct worker *worker = connection->worker;
     uint64_t now = clock_mono_us();
     connection->state = CONNECTION_IDLE;
+    if (worker->load->leaders != NULL)
+        leaders_note_reply(worker->load->leaders, connection->target, buf_bytes(&connection->channel_id), reply);
+
     /* If the outcome is unknown and the request is safe to repeat, it is sent again to learn the outcome. */
     bool is_unknown = reply->status == 504 || reply->status == 500;
     bool is_refused = reply->status == 503 || reply->status == 429 || reply->status == 507;
@@ -316,12 +360,12 @@ static ssize_t read_more(struct connection *connection)
     struct buf *in = &connection->in;
     ssize_t len = 0, all = 0;
     buf_reserve(in, READ_BYTES);
-    if (connection->session == NULL) {
-        all = read(connection->fd, in->data + in->len, in->capacity - in->len);
+    if (connection->link->session == NULL) {
+        all = read(connection->link->fd, in->data + in->len, in->capacity - in->len);
         in->len += all > 0 ? (size_t)all : 0;
         return all;
     }
-    while ((len = tls_read(connection->session, in->data + in->len, in->capacity - in->len)) > 0) {
+    while ((len = tls_read(connection->link->session, in->data + in->len, in->capacity - in->len)) > 0) {
         in->len += (size_t)len;
         all += len;
         buf_reserve(in, READ_BYTES);
@@ -331,12 +375,18 @@ static ssize_t read_more(struct connection *connection)
 
 static void on_readable(evutil_socket_t fd, short what, void *arg)
 {
-    struct connection *connection = arg;
+    struct link *link = arg;
+    struct connection *connection = link->user;
     (void)fd;
     (void)what;
+    if (connection == NULL) { /* nothing was asked, so the target has closed the link */
+        free_link(link);
+        return;
+    }
+
     ssize_t len = read_more(connection);
     if (len < 0 && (errno == EAGAIN || errno == EINTR)) {
-        if (connection->session != NULL && connection->state == CONNECTION_BUSY)
+        if (connection->link->session != NULL && connection->state == CONNECTION_BUSY)
             send_more(connection); /* continues the handshake */
         return;
     }
@@ -359,11 +409,11 @@ static void send_more(struct connection *connection)
     while (connection->sent < connection->out.len) {
         const uint8_t *data = connection->out.data + connection->sent;
         size_t left = connection->out.len - connection->sent;
-        ssize_t len = connection->session != NULL ? tls_write(connection->session, data, left)
-                                                  : send(connection->fd, data, left, MSG_NOSIGNAL);
+        ssize_t len = connection->link->session != NULL ? tls_write(connection->link->session, data, left)
+                                                        : send(connection->link->fd, data, left, MSG_NOSIGNAL);
         if (len < 0 && (errno == EAGAIN || errno == EINTR)) {
-            if (connection->session == NULL || tls_wants_write(connection->session))
-                event_add(connection->write_event, NULL);
+            if (connection->link->session == NULL || tls_wants_write(connection->link->session))
+                event_add(connection->link->write_event, NULL);
             return;
         }
         if (len < 0) {
@@ -384,7 +434,7 @@ static void send_request(struct connection *connection)
 
 static void on_writable(evutil_socket_t fd, short what, void *arg)
 {
-    struct connection *connection = arg;
+    struct connection *connection = ((struct link *)arg)->user;
     (void)what;
     if (connection->state == CONNECTION_BUSY) {
         send_more(connection);
@@ -458,7 +508,13 @@ static void begin_request(struct connection *connection, uint64_t now)
     connection->planned_us = is_planned ? due_us(worker) : now;
     worker->planned++;
     connection->has_request = true;
-    send_request(connection);
+
+    if (connection->link->target != connection->target)
+        change_link(connection);
+    if (connection->state == CONNECTION_CLOSED)
+        open_connection(connection);
+    else
+        send_request(connection);
 }
 
 /* Advances a connection that is not busy: connects, sends its next request, waits for the schedule, or finishes. */
@@ -499,6 +555,14 @@ static void on_schedule(evutil_socket_t fd, short what, void *arg)
     event_add(worker->schedule, &delay);
 }
 
+/* Returns whether only a hint has led the connection to its target, and that target has stopped answering. The
+ * client's own target gets the whole time limit. */
+static bool waits_for_silent_leader(const struct connection *connection)
+{
+    return connection->target != connection->home &&
+           leaders_is_silent(connection->worker->load->leaders, connection->target);
+}
+
 /* Runs every TICK_MS: enforces time limits, resumes connections after a pause, and ends them when the run is over. */
 static void on_tick(evutil_socket_t fd, short what, void *arg)
 {
@@ -513,7 +577,7 @@ static void on_tick(evutil_socket_t fd, short what, void *arg)
     for (size_t i = 0; i < worker->connections_count; i++) {
         struct connection *connection = &worker->connections[i];
         connection->is_aside = connection->is_aside && !over;
-        bool is_late = now > connection->started_us + timeout_us;
+        bool is_late = now > connection->started_us + timeout_us || waits_for_silent_leader(connection);
         if ((connection->state == CONNECTION_BUSY && is_late) ||
             (connection->state == CONNECTION_OPENING && (is_late || over)))
             break_connection(connection);
@@ -580,12 +644,14 @@ static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
     worker->connections_count = options->clients / threads + (index < options->clients % threads);
     worker->connections = alloc_array(worker->connections_count, sizeof(*worker->connections));
     worker->idle = alloc_array(worker->connections_count, sizeof(struct connection *));
+    worker->unused_links = alloc_array(load->targets_count, sizeof(*worker->unused_links));
+    for (size_t i = 0; i < load->targets_count; i++)
+        list_init(&worker->unused_links[i]);
     for (size_t i = 0; i < worker->connections_count; i++) {
         struct connection *connection = &worker->connections[i];
         connection->worker = worker;
         connection->client = (uint32_t)(index + i * threads);
-        connection->target = connection->client % load->targets_count;
-        connection->fd = -1;
+        connection->target = connection->home = connection->client % load->targets_count;
         connection->rng = &worker->rng;
         connection->body = &worker->body;
         connection->payload = &worker->payload;
@@ -602,7 +668,13 @@ static void done_worker(struct worker *worker, uint64_t *next_numbers)
         close_connection(connection);
         buf_done(&connection->in);
         buf_done(&connection->out);
+        buf_done(&connection->channel_id);
     }
+    for (size_t i = 0; i < worker->load->targets_count; i++)
+        LIST_EACH (item, &worker->unused_links[i])
+            free_link(CONTAINER_OF(item, struct link, item));
+
+    free(worker->unused_links);
     free(worker->connections);
     free(worker->idle);
     event_base_free(worker->base);
@@ -690,6 +762,8 @@ enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int 
     if (is_timed)
         load->end_us = load->measure_us + options->duration_ms * 1000;
     enum err err = OK;
+    if (load->targets_count > 1 && !options->ignores_hints)
+        err = leaders_start(options, &load->leaders);
     for (size_t i = 0; i < options->threads; i++) {
         init_worker(load, i, next_numbers);
         if (err == OK)
@@ -710,6 +784,8 @@ enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int 
     }
     free(load->workers);
     load->workers = NULL;
+    leaders_stop(load->leaders);
+    load->leaders = NULL;
     return err == OK ? OK
                      : why_set(why, err,
                                "a thread could not be started, or the journal "

@@ -6,6 +6,7 @@
 #ifndef LOAD_LOAD_H
 #define LOAD_LOAD_H
 
+#include "base/list.h"
 #include "load/chat.h"
 #include "load/histogram.h"
 #include "load/journal.h"
@@ -16,6 +17,7 @@
 
 struct event;
 struct event_base;
+struct leaders;
 struct load;
 struct worker;
 struct tls;
@@ -35,15 +37,25 @@ struct load_request {
 
 enum connection_state { CONNECTION_CLOSED, CONNECTION_OPENING, CONNECTION_IDLE, CONNECTION_BUSY };
 
+/* A socket to a target. While no client uses it, it waits in its worker's list for that target. */
+struct link {
+    size_t target;
+    int fd;                                 /* owned */
+    struct tls_session *session;            /* owned; NULL: plain */
+    struct event *read_event, *write_event; /* owned */
+    struct connection *user;                /* borrowed; NULL: the link is in worker->unused_links */
+    struct list item;
+};
+
 struct connection {
     struct worker *worker; /* borrowed */
     uint32_t client;       /* index of this client among all clients of the run */
     enum connection_state state;
-    int fd;                                 /* owned; -1: none */
-    struct tls_session *session;            /* owned; NULL: plain */
-    struct event *read_event, *write_event; /* owned */
-    size_t target;
-    struct buf out, in; /* owned */
+    struct link *link;     /* owned; NULL in the state CLOSED */
+    size_t home;           /* the target for requests whose leader is unknown */
+    size_t target;         /* the target of the current request */
+    struct buf channel_id; /* owned; the channel in the path of the current request, or empty */
+    struct buf out, in;    /* owned */
     size_t sent;
     struct load_request request;
     bool has_request; /* out holds a request without a reply */
@@ -67,9 +79,7 @@ struct load_target {
     socklen_t address_len;
     char host[280]; /* for the Host header */
     bool is_tls;
-    char name[256];     /* host name that the server's certificate must have */
-    uint32_t *channels; /* owned; with --leaders, the channels that this target leads. NULL: use all */
-    uint32_t channels_count;
+    char name[256]; /* host name that the server's certificate must have */
 };
 
 /* One run of the load generator. The preload, which stores the messages that a workload reads or deletes, is a
@@ -84,6 +94,7 @@ struct load {
     struct load_target *targets;       /* owned */
     struct tls *tls;                   /* owned; NULL: no target uses TLS */
     size_t targets_count;
+    struct leaders *leaders;                 /* owned by load_run; NULL: with one target, or with --no-hints */
     struct buf encoded_prefix;               /* owned; the prefix of channel ids, percent-encoded */
     atomic_uint_fast64_t *last_seqs;         /* borrowed; highest acknowledged seq of each channel */
     atomic_uint_fast64_t next_delete, taken; /* taken: requests started, for --count */
@@ -106,15 +117,10 @@ MUST_USE enum err load_run(struct load *load, uint64_t *next_numbers, const vola
                            struct load_counts *ret_counts, double *ret_seconds, struct why *why);
 void load_done(struct load *load);
 
-/* ---- leaders.c ---------------------------------------------------------------------------------- */
-
-/* Finds the channels whose slots the target with this index leads, and stores them in the target. Errors: those of
- * client_call; ERR_NOT_FOUND if it leads none. */
-MUST_USE enum err load_find_led_channels(struct load *load, size_t index, struct why *why);
-
 /* ---- request.c ---------------------------------------------------------------------------------- */
 
-/* Writes the next request to connection->out. False if this client has none left. */
+/* Writes the next request to connection->out, and chooses connection->target for it. False if this client has none
+ * left. */
 bool load_next_request(struct load *load, struct connection *connection);
 /* load_take_answer evaluates the reply to the connection's request; status 0 means that none arrived. It appends the
  * events for the run's journal (journal.h) to `lines`, and adds to *ret_messages and *ret_duplicates. */

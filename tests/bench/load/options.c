@@ -24,7 +24,7 @@ struct raw_flags {
 /* clang-format off */
 #define ROWS(options, raw) {                                                                       \
     FLAG("target", 't', LIST, &(raw)->targets, "HOST:PORT,...", "servers to load; clients are spread over them (default: $LETHE_SERVER, 127.0.0.1:5001)"), \
-    FLAG("clients", 'c', NUMBER, &(options)->clients, "N", "connections, each with one request at a time (default: 64)", .min = 1, .max = 10000), \
+    FLAG("clients", 'c', NUMBER, &(options)->clients, "N", "clients, each with one request at a time (default: 64)", .min = 1, .max = 10000), \
     FLAG("threads", 0, NUMBER, &(options)->threads, "N", "event loops (default: 1)", .min = 1, .max = 64), \
     FLAG("duration", 'd', TIME, &(options)->duration_ms, "TIME", "length of the measurement (default: 10s)"), \
     FLAG("count", 'n', NUMBER, &(options)->count, "N", "stop after N requests instead", .min = 1), \
@@ -33,7 +33,7 @@ struct raw_flags {
     FLAG("patience", 0, TIME, &(options)->patience_ms, "TIME", "with --rate: skip requests that find no free connection for TIME (default: never)"), \
     FLAG("impatient", 0, SWITCH, &(options)->is_impatient, NULL, "retry refused requests after 50 ms, ignoring Retry-After"), \
     FLAG("channels", 0, NUMBER, &(options)->channels, "N", "number of channels (default: 64; in chat, 200000)", .min = 1, .max = 10000000, .is_given = &(raw)->has_channels), \
-    FLAG("leaders", 0, SWITCH, &(options)->uses_leaders, NULL, "each client uses only channels that its target leads, so that no request is forwarded"), \
+    FLAG("no-hints", 0, SWITCH, &(options)->ignores_hints, NULL, "keep each client at one target, as behind a proxy (default: send each request to the target that leads its channel)"), \
     FLAG("channel-type", 0, NUMBER, &(options)->channel_type, "N", "type of the channels (default: 2)", .max = 255), \
     FLAG("prefix", 0, TEXT, &(options)->prefix, "TEXT", "prefix of channel ids (default: unique to each run)"), \
     FLAG("size", 's', NUMBER, &(options)->size, "BYTES", "payload size (default: 128)", .min = 32, .max = 1048576, .is_given = &(raw)->has_size), \
@@ -224,9 +224,8 @@ static enum err check_chat(const struct bench_options *options, const struct raw
     }
     if (options->journal != NULL || options->is_verify || options->is_verify_local)
         return why_set(why, ERR_BAD_PARAMETER, "--journal and --verify are not supported for chat");
-    if (raw->has_size || raw->has_preload || raw->encoding != NULL || options->uses_leaders)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "--size, --encoding, --preload and --leaders are not supported for chat");
+    if (raw->has_size || raw->has_preload || raw->encoding != NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "--size, --encoding and --preload are not supported for chat");
     if (options->stored != 0 && options->prefix == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "--stored needs the --prefix of the earlier runs");
     if (options->stored == 0 && options->mix.append == 0)
@@ -244,8 +243,6 @@ static enum err check(const struct bench_options *options, const struct raw_flag
     if (options->prefix != NULL && (strpbrk(options->prefix, " \t\r\n\"\\") != NULL || options->prefix[0] == '\0' ||
                                     strlen(options->prefix) > 100))
         return why_set(why, ERR_BAD_PARAMETER, "--prefix must have 1 to 100 bytes, without spaces and quotes");
-    if (options->uses_leaders && options->workload == BENCH_DELETE)
-        return why_set(why, ERR_BAD_PARAMETER, "--leaders is not supported for the workload delete");
     for (size_t i = 0; options->is_greedy && i < options->targets.count; i++)
         if (strncmp(options->targets.items[i], "https:", 6) == 0)
             return why_set(why, ERR_BAD_PARAMETER, "the workload greedy needs targets without TLS");

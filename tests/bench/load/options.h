@@ -34,7 +34,7 @@ struct bench_options {
     uint64_t patience_ms; /* at a fixed rate, skip requests that are overdue by more than this; 0: never */
     bool is_impatient;    /* ignore Retry-After */
     uint64_t channels, channel_type;
-    bool uses_leaders; /* each client uses only channels that its target leads */
+    bool ignores_hints; /* each client stays with its target, whichever node leads a channel */
     uint64_t size, batch, page_limit, delete_size, preload;
     bool is_base64, has_numbers; /* has_numbers: send a client_msg_no */
     const char *consistency;     /* NULL: the server's default */

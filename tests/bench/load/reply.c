@@ -2,6 +2,9 @@
 /* Implements reply.h. These parsers handle only what Lethe's servers send, to keep the load generator cheap. */
 #include "load/reply.h"
 
+#include "base/channel.h"
+#include "text/number.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -25,7 +28,16 @@ struct head {
     int64_t content_length; /* -1: none */
     bool is_chunked, is_last;
     uint32_t retry_after_s;
+    uint64_t node, leader;
+    uint32_t slot_count;
 };
+
+/* Returns the number in [value, end), or 0 if that is not a number up to max. */
+static uint64_t number_of(const char *value, const char *end, uint64_t max)
+{
+    uint64_t number;
+    return number_parse(bytes_of(value, (size_t)(end - value)), max, &number) ? number : 0;
+}
 
 static void take_header(const char *at, const char *end, struct head *head)
 {
@@ -41,6 +53,13 @@ static void take_header(const char *at, const char *end, struct head *head)
     } else if (*at == 'R' || *at == 'r') {
         if ((value = value_of(at, end, "retry-after")) != NULL)
             head->retry_after_s = (uint32_t)strtoul(value, NULL, 10);
+    } else if (*at == 'L' || *at == 'l') {
+        if ((value = value_of(at, end, "lethe-node")) != NULL)
+            head->node = number_of(value, end, UINT64_MAX);
+        else if ((value = value_of(at, end, "lethe-leader")) != NULL)
+            head->leader = number_of(value, end, UINT64_MAX);
+        else if ((value = value_of(at, end, "lethe-slot-count")) != NULL)
+            head->slot_count = (uint32_t)number_of(value, end, SLOTS_MAX);
     }
 }
 
@@ -121,6 +140,9 @@ enum reply_state reply_parse(struct bytes in, struct buf *scratch, struct reply 
     ret->status = head.status;
     ret->is_last = head.is_last;
     ret->retry_after_s = head.retry_after_s;
+    ret->node = head.node;
+    ret->leader = head.leader;
+    ret->slot_count = head.slot_count;
     if (head.is_chunked) {
         buf_clear(scratch);
         state = parse_chunks(in, head.len, scratch, &ret->used);

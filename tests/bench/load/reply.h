@@ -14,6 +14,9 @@ struct reply {
     struct bytes body; /* borrowed from the input, or from scratch if chunked */
     bool is_last;      /* the server closes the connection */
     uint32_t retry_after_s;
+    /* The headers Lethe-Node, Lethe-Leader and Lethe-Slot-Count; 0: absent or invalid */
+    uint64_t node, leader;
+    uint32_t slot_count;
 };
 
 /* Parses the HTTP reply at the start of `in`. The body of a chunked reply is assembled in scratch. */

@@ -2,6 +2,7 @@
 /* Writes the requests of each workload, and evaluates the replies. This is the hot path: it uses no
  * printf, and allocates only while buffers grow. */
 #include "base/rng.h"
+#include "load/leaders.h"
 #include "load/load.h"
 #include "load/reply.h"
 #include "sys/clock.h"
@@ -16,13 +17,21 @@ enum { PRELOAD_BATCH = 500, PRELOAD_BATCH_BYTES = 2 * 1024 * 1024, MESSAGE_OVERH
 
 #define PUT(buf, literal) buf_append((buf), (literal), sizeof(literal) - 1)
 
-static void put_channel(struct load *load, struct buf *out, uint32_t channel)
+/* Writes the path of a channel, and directs the request to the channel's leader. */
+static void put_channel(struct load *load, struct connection *connection, uint32_t channel)
 {
+    struct buf *out = &connection->out;
     PUT(out, "/v1/channels/");
     jwrite_u64(out, load->head->channel_type);
     PUT(out, "/");
     buf_append_bytes(out, buf_bytes(&load->encoded_prefix));
     jwrite_u64(out, channel);
+
+    if (load->leaders != NULL) {
+        buf_append_string(&connection->channel_id, load->head->prefix);
+        jwrite_u64(&connection->channel_id, channel);
+        connection->target = leaders_choose(load->leaders, buf_bytes(&connection->channel_id), connection->home);
+    }
 }
 
 /* Writes what follows the path: the HTTP version, headers and body. If the content type is NULL, there is no body. */
@@ -96,10 +105,7 @@ static void put_message(struct load *load, struct connection *connection, uint64
 
 static uint32_t pick_channel(struct load *load, const struct connection *connection)
 {
-    const struct load_target *target = &load->targets[connection->target];
     struct rng *rng = connection->rng;
-    if (target->channels != NULL)
-        return target->channels[rng_below(rng, target->channels_count)];
     if (load->options->workload == BENCH_CHAT)
         return chat_room(&load->chat, rng_next(rng));
     return (uint32_t)rng_below(rng, load->head->channels);
@@ -115,7 +121,7 @@ static void begin_append(struct load *load, struct connection *connection, uint3
     connection->next_number += messages;
     buf_clear(&connection->out);
     PUT(&connection->out, "POST ");
-    put_channel(load, &connection->out, channel);
+    put_channel(load, connection, channel);
 }
 
 static void append_single(struct load *load, struct connection *connection, uint32_t channel)
@@ -203,7 +209,7 @@ static void append_chat(struct load *load, struct connection *connection)
     buf_clear(out);
     if (count == 1) {
         PUT(out, "POST ");
-        put_channel(load, out, chat_room(&load->chat, first));
+        put_channel(load, connection, chat_room(&load->chat, first));
         PUT(out, "/messages");
         put_chat_message(load, first, false, body);
     } else {
@@ -234,7 +240,7 @@ static void begin_read(struct load *load, struct connection *connection, enum lo
     connection->request = (struct load_request){.kind = kind, .channel = channel};
     buf_clear(&connection->out);
     buf_append_string(&connection->out, method);
-    put_channel(load, &connection->out, channel);
+    put_channel(load, connection, channel);
     PUT(&connection->out, "/messages");
 }
 
@@ -287,7 +293,7 @@ static void put_delete(struct load *load, struct connection *connection, uint32_
         .kind = LOAD_DELETE, .channel = channel, .start_seq = start_seq, .end_seq = end_seq, .is_repeatable = true};
     buf_clear(out);
     PUT(out, "DELETE ");
-    put_channel(load, out, channel);
+    put_channel(load, connection, channel);
     PUT(out, "/messages?start_seq=");
     jwrite_u64(out, start_seq);
     PUT(out, "&end_seq=");
@@ -358,6 +364,9 @@ static bool next_preload(struct load *load, struct connection *connection)
 bool load_next_request(struct load *load, struct connection *connection)
 {
     const struct bench_options *options = load->options;
+    connection->target = connection->home;
+    buf_clear(&connection->channel_id);
+
     if (load->is_preload)
         return next_preload(load, connection);
     switch (options->workload) {

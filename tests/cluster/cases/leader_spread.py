@@ -1,13 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Leaders are balanced over the nodes after a start, and again after a node was down. A client that knows them
-needs no forwarding."""
+"""Leaders are balanced over the nodes after a start, and again after a node was down."""
 import json
-import re
-import subprocess
 import time
 
-from tests.lib import bench
-from tests.lib.context import expect, seconds_until, wait_until
+from tests.lib.context import expect, seconds_until
 
 TITLE = "leaders are balanced after a start and after an outage"
 CI_SECONDS = 0
@@ -29,23 +25,6 @@ def is_even(cluster):
     return all(abs(counts.get(node.id, 0) - SLOTS / len(cluster.nodes)) <= 1 for node in cluster.nodes)
 
 
-def appended(node):
-    """Messages that the node has stored as a leader."""
-    return int(re.search(rb"^lethe_messages_appended_total (\d+)", node.get("/metrics")[2], re.M).group(1))
-
-
-def forwarded(node, *flags):
-    """Sends 200 messages to the node. Returns how many of them it left to other leaders."""
-    before = appended(node)
-    subprocess.run(
-        [bench.LETHE_BENCH, "single", "-q", "-c", "4", "-n", "200", "-t", f"127.0.0.1:{node.port}", *flags],
-        check=True,
-        stdout=subprocess.DEVNULL,
-        timeout=60,
-    )
-    return 200 - (appended(node) - before)
-
-
 def run(context):
     cluster = context.cluster(3, slot_count=SLOTS).start()
     first = seconds_until(lambda: is_even(cluster), 40, "leaders are balanced after the start")
@@ -63,7 +42,3 @@ def run(context):
     expect(cluster.node(1).is_running(), "node 1 has stopped")
     context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after {again:.1f} s")
     context.finish(cluster)
-    cluster.start([node for node in cluster.nodes if not node.is_running()])
-    wait_until(lambda: is_even(cluster), 60, "leaders are balanced at the end")
-    expect(forwarded(cluster.node(1)) > 0, "no message was forwarded")
-    wait_until(lambda: forwarded(cluster.node(1), "--leaders") == 0, 20, "lethe-bench --leaders needs no forwarding")

@@ -22,6 +22,24 @@ START_TEST(test_length)
 }
 END_TEST
 
+START_TEST(test_hints)
+{
+    struct reply reply;
+    const char *text = "HTTP/1.1 204 X\r\nLethe-Node: 7\r\nLethe-Leader: 9\r\nlethe-slot-count: 4096\r\n\r\n";
+    ck_assert_int_eq(parse(text, &reply), REPLY_COMPLETE);
+    ck_assert_uint_eq(reply.node, 7);
+    ck_assert_uint_eq(reply.leader, 9);
+    ck_assert_uint_eq(reply.slot_count, 4096);
+
+    /* The number of slots sizes an index, so one above the limit must not pass. */
+    text = "HTTP/1.1 204 X\r\nLethe-Node: x\r\nLethe-Leader: -1\r\nLethe-Slot-Count: 4097\r\n\r\n";
+    ck_assert_int_eq(parse(text, &reply), REPLY_COMPLETE);
+    ck_assert_uint_eq(reply.node, 0);
+    ck_assert_uint_eq(reply.leader, 0);
+    ck_assert_uint_eq(reply.slot_count, 0);
+}
+END_TEST
+
 START_TEST(test_chunks)
 {
     struct reply reply;
@@ -104,6 +122,6 @@ END_TEST
 
 Suite *suite_reply(void)
 {
-    return UNIT_SUITE("reply", 10, test_length, test_chunks, test_every_prefix_needs_more, test_broken, test_items,
-                      test_lines);
+    return UNIT_SUITE("reply", 10, test_length, test_hints, test_chunks, test_every_prefix_needs_more, test_broken,
+                      test_items, test_lines);
 }
