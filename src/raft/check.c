@@ -18,6 +18,7 @@ static void check_indexes(const struct raft *raft)
         assert(raft->applied == raft->log.floor);
         assert(raft->handed <= raft->commit);
     }
+
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
     assert(log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
@@ -29,6 +30,7 @@ static void check_configs(const struct raft *raft)
     assert(raft->configs_count > 0);
     for (uint32_t i = 0; i < raft->configs_count; i++) {
         const struct raft_config_at *at = &raft->configs[i];
+
         if (i > 0) {
             assert(at->pos.index > raft->configs[i - 1].pos.index);
             assert(at->pos.index > raft->log.base.index);
@@ -49,12 +51,14 @@ static void check_roles(const struct raft *raft)
     bool is_leader = raft->role == RAFT_LEADER;
     assert(is_leader == (raft->leader == raft->self));
     assert(is_leader == (raft->peers != NULL));
+
     if (raft->role != RAFT_FOLLOWER)
         assert(!raft->installing && !raft->amnesia && !raft->suspect);
     if (raft->role == RAFT_CANDIDATE) {
         assert(raft->vote == raft->self);
         assert(raft->leader == 0);
     }
+
     if (!is_leader) {
         assert(raft->transfer_to == 0);
         assert(raft->reads.running_count == 0 && raft->reads.gathering_count == 0);
@@ -63,6 +67,7 @@ static void check_roles(const struct raft *raft)
         assert(raft->vote == raft->self);
         assert(raft->verified == raft->log.last);
     }
+
     if (raft->suspect)
         assert(raft->amnesia);
 }
@@ -78,6 +83,7 @@ static void check_peers(const struct raft *raft)
         assert(p->match <= raft->log.last && p->next <= raft->log.last + 1);
         assert(p->learner == !member_is_voter(config, p->peer));
     }
+
     if (raft->role != RAFT_LEADER)
         return;
     for (uint8_t i = 0; i < config->voters_count; i++)

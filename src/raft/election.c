@@ -15,6 +15,7 @@ static bool is_eligible(const struct raft *raft)
 {
     if (member_is_voter(member_config(raft), raft->self))
         return true;
+
     uint32_t count = raft->configs_count;
     return count > 1 && raft->configs[count - 1].pos.index > raft->commit &&
            member_is_voter(&raft->configs[count - 2].config, raft->self);
@@ -63,11 +64,13 @@ static void ask(struct raft *raft, node_id voter)
     bool pre = raft->role == RAFT_CANDIDATE_PRE;
     if (voter == raft->self)
         return;
+
     struct raft_packet *packet = out_packet(raft, pre ? RAFT_PREVOTE : RAFT_VOTE, voter);
     packet->number = raft->campaign;
     packet->pos = log_last(&raft->log);
     if (raft->campaign_transfer)
         packet->flags |= RAFT_TRANSFER;
+
     if (pre) {
         packet->term = raft->term + 1;
         packet->wait_seq = 0;
@@ -80,6 +83,7 @@ static void ask_all(struct raft *raft)
     const struct raft_config *config = member_config(raft);
     for (uint8_t i = 0; i < config->voters_count; i++)
         ask(raft, config->voters[i]);
+
     for (uint8_t i = 0; i < config->voters_old_count; i++) {
         bool asked = false;
         for (uint8_t j = 0; j < config->voters_count; j++)
@@ -93,6 +97,7 @@ void election_start(struct raft *raft, bool pre, bool transfer)
 {
     if (!election_is_fit(raft))
         return; /* the election timer stays expired, so the next tick tries again */
+
     state_become_candidate(raft, pre);
     raft->campaign_transfer = transfer;
     ask_all(raft);
@@ -112,8 +117,10 @@ void election_count(struct raft *raft, node_id voter, bool yes)
 {
     if (!member_is_voter(member_config(raft), voter) || ballot_of(raft, voter) != 0)
         return;
+
     assert(raft->ballots_count < RAFT_BALLOTS_MAX);
     raft->ballots[raft->ballots_count++] = (struct ballot){voter, yes ? 1 : -1};
+
     switch (quorum_vote(member_config(raft), ballot_of, raft)) {
     case QUORUM_PENDING:
         return;
@@ -154,9 +161,11 @@ void election_check_quorum(struct raft *raft)
     if (++raft->check_elapsed < raft->options.election_ticks)
         return;
     raft->check_elapsed = 0;
+
     enum quorum_vote heard = quorum_vote(member_config(raft), heard_of, raft);
     for (uint32_t i = 0; i < raft->peers_count; i++)
         raft->peers[i].active = false;
+
     if (heard != QUORUM_WON)
         state_become_follower(raft, raft->term, 0);
 }

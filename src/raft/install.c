@@ -15,6 +15,7 @@ void install_list(struct raft *raft)
     raft->installs_due = false;
     if (raft->role != RAFT_LEADER)
         return;
+
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         if (!p->needs_install || p->offered || raft->tick < p->retry_tick)
@@ -23,6 +24,7 @@ void install_list(struct raft *raft)
             continue; /* the peer has not replied to this leader yet, so its applied index is unknown */
         if (p->is_applying && !p->ordered)
             continue; /* wait until the peer has applied its own log: it then needs far fewer rows */
+
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
         out_need(raft, p);
     }
@@ -44,8 +46,10 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
     struct progress *p = member_peer(raft, to);
     if (p == NULL || !p->needs_install || p->offered)
         return;
+
     assert(install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
     assert(install->target.index <= raft->commit);
+
     progress_probe(p);
     p->install = *install;
     p->offered = true;
@@ -69,19 +73,23 @@ void install_settle(struct raft *raft, struct progress *p, raft_index at)
     p->ordered = false;
     p->failures = 0;
     p->marker = 0;
+
     p->match = at;
     p->next = at + 1;
     p->match_boot = p->boot;
     end(p);
+
     raft->replicate_wanted = true;
     replicate_advance_commit(raft);
 }
 
 void install_fail(struct raft *raft, struct progress *p)
 {
+    /* The delay before the next attempt doubles with each failure, up to a limit. */
     uint32_t shift = p->failures < FAILURES_SHIFT_MAX ? p->failures : FAILURES_SHIFT_MAX;
     p->failures++;
     p->retry_tick = raft->tick + ((uint64_t)raft->options.heartbeat_ticks << shift);
+
     end(p);
     if (p->ordered)
         replicate_need_install(raft, p, true);
@@ -118,10 +126,13 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     struct progress *p = member_peer(raft, peer);
     if (p == NULL || p->offered)
         return ERR_IGNORED;
+
+    /* The peer acknowledges nothing during the install, so the other voters must be able to commit without it. */
     struct without without = {raft, peer};
     raft_index kept = quorum_index(member_config(raft), match_without, &without);
     if (kept == 0 || kept < raft->commit) /* 0: there is no majority without the peer */
         return ERR_BUSY;
+
     replicate_need_install(raft, p, true);
     return OK;
 }

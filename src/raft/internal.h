@@ -51,7 +51,7 @@ struct outbox {
     uint32_t entries_capacity, packets_capacity, reads_capacity, installs_capacity;
     struct raft_config own_config; /* configuration of a CONFIG entry created here */
     raft_index truncate_from;
-    bool install_in, installed;
+    bool install_in, installed; /* `install` begins, or has succeeded, with this update */
     struct raft_install install;
 };
 
@@ -96,7 +96,7 @@ struct raft {
 
     /* The number of the running election or pre-vote. Replies must repeat it. */
     uint64_t campaign;
-    bool campaign_transfer;
+    bool campaign_transfer; /* the leader has asked for this election */
     struct ballot ballots[RAFT_BALLOTS_MAX];
     uint32_t ballots_count;
 
@@ -108,7 +108,7 @@ struct raft {
     bool sends_commit;     /* the next update sends the newest commit index */
     /* The next update lists the peers that need an install. */
     bool installs_due;
-    node_id transfer_to;
+    node_id transfer_to; /* the target of the running transfer of leadership; 0: none */
     uint32_t transfer_elapsed;
     bool take_over_sent;
     /* While this node is quarantined and knows no leader: how many pre-votes it has refused because the candidate's
@@ -170,7 +170,7 @@ uint64_t state_current_tick(const struct raft *raft);
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat);
 void state_applied(struct raft *raft); /* call it after raft->applied has increased */
 void state_set_commit(struct raft *raft, raft_index commit);
-void state_check_amnesia(struct raft *raft);
+void state_check_amnesia(struct raft *raft); /* ends amnesia if the log has caught up */
 
 /* ---- election.c ------------------------------------------------------------------------------ */
 /* Whether this node may campaign now: it is a voter, is willing to lead, is healthy, and its whole log is durable. */
@@ -232,7 +232,7 @@ void read_refuse_all(struct raft *raft);
 /* Fails the reads that this follower has sent to a leader which it no longer follows. */
 void read_refuse_forwards(struct raft *raft);
 void read_tick(struct raft *raft);
-void read_done_all(struct raft *raft);
+void read_done_all(struct raft *raft); /* frees the arrays of raft->reads */
 
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
 /* Sends TAKE_OVER if a transfer is running and its target has the whole log. */
@@ -241,8 +241,8 @@ void transfer_advance(struct raft *raft);
  * as a last resort. */
 void transfer_tick(struct raft *raft);
 void transfer_end(struct raft *raft);
-void transfer_leave(struct raft *raft); /* transfers to any suitable voter, then steps down */
-void transfer_leave_to(struct raft *raft, node_id heir);
+void transfer_leave(struct raft *raft);                  /* transfers to any suitable voter, then steps down */
+void transfer_leave_to(struct raft *raft, node_id heir); /* transfers to heir, then steps down */
 bool transfer_may_lead(const struct progress *p);
 
 /* ---- install.c -------------------------------------------------------------------------------------- */

@@ -18,11 +18,13 @@
 
 enum { SUMS_MIN = 64, PENDING_MIN = 8, TRAIL_MIN = 4, SUMS_KEEP = 4096 };
 
+/* Returns the element of the ring log->sums that belongs to the entry at index. */
 static uint64_t *sum_at(const struct raft_log *log, raft_index index)
 {
     return &log->sums[index & (log->sums_capacity - 1)];
 }
 
+/* Returns the running total of the payload sizes up to the entry at index. */
 static uint64_t sum_get(const struct raft_log *log, raft_index index)
 {
     assert(index >= log->floor && index <= log->last);
@@ -35,6 +37,7 @@ static void resize_sums(struct raft_log *log, uint32_t capacity)
     uint64_t *bigger = alloc_array(capacity, sizeof(*bigger));
     for (raft_index i = log->floor; i <= log->last; i++)
         bigger[i & (capacity - 1)] = sum_get(log, i);
+
     free(log->sums);
     log->sums = bigger;
     log->sums_capacity = capacity;
@@ -43,8 +46,10 @@ static void resize_sums(struct raft_log *log, uint32_t capacity)
 /* Stores the running total of the sizes for the entry after log->last. */
 static void push_sum(struct raft_log *log, uint32_t size_bytes)
 {
+    /* The ring must hold the totals from floor to last + 1, both included. */
     if (log->last - log->floor + 2 > log->sums_capacity)
         resize_sums(log, log->sums_capacity == 0 ? SUMS_MIN : log->sums_capacity * 2);
+
     uint64_t before = sum_get(log, log->last);
     *sum_at(log, log->last + 1) = before + size_bytes;
 }
@@ -65,10 +70,14 @@ void log_init(struct raft_log *log, const struct raft_boot *boot)
     log->base = boot->base;
     log->last = boot->last;
     log->durable = boot->last;
+
     for (uint32_t i = 0; i < boot->trail_count; i++)
         push_run(log, boot->trail[i].term, boot->trail[i].first);
+
     raft_index applied = boot->applied < boot->last ? boot->applied : boot->last;
     log->floor = applied > log->base.index ? applied : log->base.index;
+
+    /* Add the sizes of the entries above the floor. push_sum appends after log->last, so let that index grow again. */
     log->last = log->floor;
     for (raft_index i = log->floor; i < boot->last; i++) {
         push_sum(log, boot->sizes == NULL ? 0 : boot->sizes[i - log->floor]);
@@ -121,6 +130,9 @@ struct raft_pos log_find_hint(const struct raft_log *log, raft_index index, raft
         index = log->last;
     if (index <= log->base.index)
         return log->base;
+
+    /* Go back one run (the entries of one term) at a time. `index` is the last entry of the run that can still
+     * match. */
     for (uint32_t run = run_of(log, index) + 1; run-- > 0;) {
         if (log->trail[run].term <= term)
             return (struct raft_pos){log->trail[run].term, index};
@@ -133,6 +145,7 @@ void log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
 {
     raft_term before = log_term(log, log->last);
     assert(term >= before);
+
     push_sum(log, size_bytes);
     if (log->trail_count == 0 || term != before)
         push_run(log, term, log->last + 1);
@@ -144,9 +157,12 @@ void log_truncate(struct raft_log *log, raft_index from)
     assert(from > log->base.index && from > log->floor);
     if (from > log->last)
         return;
+
     log->last = from - 1;
     while (log->trail_count > 0 && log->trail[log->trail_count - 1].first >= from)
         log->trail_count--;
+
+    /* A write that is still running must not make the entries that replace these count as durable. */
     if (log->durable > log->last)
         log->durable = log->last;
     for (uint32_t i = 0; i < log->pending_count; i++) {
@@ -164,6 +180,7 @@ static void cut_trail(struct raft_log *log, raft_index to)
         gone++;
     log->trail_count -= gone;
     memmove(log->trail, log->trail + gone, log->trail_count * sizeof(*log->trail));
+
     if (log->trail_count > 0 && log->trail[0].first <= to)
         log->trail[0].first = to + 1;
 }
@@ -173,6 +190,7 @@ void log_compact(struct raft_log *log, raft_index to)
     assert(to >= log->base.index && to <= log->last);
     if (to == log->base.index)
         return;
+
     raft_term term = log_term(log, to);
     cut_trail(log, to);
     log->base = (struct raft_pos){term, to};
@@ -192,12 +210,15 @@ void log_install(struct raft_log *log, struct raft_pos target)
         log_raise_floor(log, target.index);
         return;
     }
+
+    /* The log does not lead up to the target, so it starts again there, empty. */
     log->trail_count = 0;
     log->pending_count = 0;
     free(log->sums);
     log->sums = NULL;
     log->sums_capacity = 0;
     log->floor_sum = 0;
+
     log->base = target;
     log->last = target.index;
     log->floor = target.index;
@@ -206,6 +227,7 @@ void log_install(struct raft_log *log, struct raft_pos target)
 
 void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
 {
+    /* If the ring is full, move its elements to the start of one with twice the size. */
     if (log->pending_count == log->pending_capacity) {
         uint32_t capacity = log->pending_capacity == 0 ? PENDING_MIN : log->pending_capacity * 2;
         struct log_pending *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -216,6 +238,7 @@ void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
         log->pending_capacity = capacity;
         log->pending_first = 0;
     }
+
     uint32_t end = (log->pending_first + log->pending_count++) & (log->pending_capacity - 1);
     log->pending[end] = (struct log_pending){seq, high};
 }
@@ -248,9 +271,11 @@ void log_raise_floor(struct raft_log *log, raft_index to)
     assert(to <= log->last);
     if (to <= log->floor)
         return;
+
     uint64_t sum = sum_get(log, to);
     log->floor = to;
     log->floor_sum = sum;
+
     if (log->floor == log->last && log->sums_capacity > SUMS_KEEP) {
         free(log->sums); /* release the memory of a burst */
         log->sums = NULL;
@@ -269,6 +294,7 @@ raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last
     uint64_t start = sum_get(log, first - 1);
     if (sum_get(log, last) - start <= max_bytes)
         return last;
+
     raft_index low = first, high = last; /* the range fits if it ends at low, but not if it ends at high */
     while (high - low > 1) {
         raft_index middle = low + (high - low) / 2;
@@ -286,6 +312,8 @@ void log_check(const struct raft_log *log)
     assert(log->durable <= log->last);
     assert(log->floor >= log->base.index && log->floor <= log->last);
     assert((log->trail_count == 0) == (log->last == log->base.index));
+
+    /* The runs follow each other from the base on, with increasing terms. */
     raft_term term = log->base.term;
     for (uint32_t i = 0; i < log->trail_count; i++) {
         const struct raft_trail_run *run = &log->trail[i];
@@ -294,12 +322,15 @@ void log_check(const struct raft_log *log)
         assert(run->first <= log->last);
         term = run->term;
     }
+
+    /* The pending writes are in the order of their tickets. */
     uint64_t seq = 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
         const struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
         assert(p->seq > seq && p->high <= log->last);
         seq = p->seq;
     }
+
     if (log->sums == NULL)
         assert(log->floor == log->last);
 }

@@ -78,11 +78,14 @@ bool member_is_valid(const struct raft_config *c)
         !is_sorted(c->voters_old, c->voters_old_count) || !is_sorted(c->learners, c->learners_count) ||
         !is_sorted(c->learners_next, c->learners_next_count))
         return false;
+
     if (!is_disjoint(c->learners, c->learners_count, c->voters, c->voters_count) ||
         !is_disjoint(c->learners, c->learners_count, c->voters_old, c->voters_old_count) ||
         !is_disjoint(c->learners_next, c->learners_next_count, c->voters, c->voters_count) ||
         c->learners_count + c->learners_next_count > RAFT_MEMBERS_MAX)
         return false;
+
+    /* Only an old voter can be waiting to become a learner. */
     for (uint8_t i = 0; i < c->learners_next_count; i++)
         if (!has(c->voters_old, c->voters_old_count, c->learners_next[i]))
             return false;
@@ -125,14 +128,17 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
 {
     struct raft_config next;
     copy_target(&next, target);
+
+    /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). */
     if (voters_changed(from, target) > 1) {
         memcpy(next.voters_old, from->voters, sizeof(next.voters_old));
         next.voters_old_count = from->voters_count;
+
         memset(next.learners, 0, sizeof(next.learners));
         next.learners_count = 0;
         for (uint8_t i = 0; i < target->learners_count; i++) {
             node_id id = target->learners[i];
-            /* a demoted voter keeps its vote while the configuration is joint */
+            /* A demoted voter keeps its vote while the configuration is joint. */
             if (has(from->voters, from->voters_count, id))
                 add(next.learners_next, &next.learners_next_count, id);
             else
@@ -158,6 +164,7 @@ void member_push(struct raft *raft, struct raft_pos pos, const struct raft_confi
         raft->configs_capacity = raft->configs_capacity == 0 ? 2 : raft->configs_capacity * 2;
         raft->configs = alloc_resize(raft->configs, raft->configs_capacity, sizeof(*raft->configs));
     }
+
     raft->configs[raft->configs_count++] = (struct raft_config_at){pos, *config};
     raft->config_changed = true;
     if (raft->role == RAFT_LEADER)
@@ -192,11 +199,15 @@ void member_install(struct raft *raft, const struct raft_install *install)
     while (above < raft->configs_count &&
            raft->configs[raft->configs_count - 1 - above].pos.index > install->target.index)
         above++;
+
+    /* If the log ends at the target, then the install has removed the entries of those configurations. */
     if (raft->log.last == install->target.index)
         above = 0;
+
     struct raft_config_at *kept = alloc_array(above + 1u, sizeof(*kept));
     memcpy(kept + 1, raft->configs + raft->configs_count - above, above * sizeof(*kept));
     kept[0] = (struct raft_config_at){install->config_pos, install->config};
+
     free(raft->configs);
     raft->configs = kept;
     raft->configs_count = raft->configs_capacity = above + 1;
@@ -221,6 +232,7 @@ static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count,
     for (uint32_t i = 0; i < *count; i++)
         if (next[i].peer == id)
             return;
+
     struct progress *p = member_peer(raft, id), *to = &next[(*count)++];
     if (p != NULL) {
         *to = *p;
@@ -245,12 +257,15 @@ void member_rebuild_peers(struct raft *raft)
         keep_peer(raft, next, &count, config->voters_old[i]);
     for (uint8_t i = 0; i < config->learners_count; i++)
         keep_peer(raft, next, &count, config->learners[i]);
+
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
     raft->peers = alloc_resize(next, count == 0 ? 1 : count, sizeof(*next));
     raft->peers_count = count;
     raft->replicate_wanted = true;
+
+    /* A node that has lost its vote cannot take over the leadership. */
     if (raft->transfer_to != 0 && !member_is_voter(config, raft->transfer_to))
         transfer_end(raft);
 }
@@ -271,6 +286,7 @@ static bool is_pending(const struct raft *raft)
     return member_config_pos(raft).index > raft->commit || member_is_joint(member_config(raft));
 }
 
+/* Whether two configurations have the same voters and learners. */
 static bool is_equal_target(const struct raft_config *a, const struct raft_config *b)
 {
     return voters_changed(a, b) == 0 && a->learners_count == b->learners_count &&
@@ -285,10 +301,14 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
         return ERR_BAD_PARAMETER;
     if (raft->transfer_to != 0)
         return ERR_TRANSFERRING;
+
+    /* Only one change runs at a time. Until this leader has committed an entry of its term, a change that an earlier
+     * leader began may still take effect (R15). */
     if (is_pending(raft) || !replicate_has_own_term_commit(raft))
         return ERR_CONFIG_PENDING;
     if (is_equal_target(member_config(raft), target))
         return ERR_IGNORED;
+
     struct raft_config next;
     member_enter(member_config(raft), target, &next);
     propose_config(raft, &next);
@@ -312,6 +332,7 @@ void member_after_commit(struct raft *raft)
     const struct raft_config *config = member_config(raft);
     if (raft->role != RAFT_LEADER || member_config_pos(raft).index > raft->commit)
         return;
+
     if (member_is_joint(config)) {
         if (!replicate_has_own_term_commit(raft))
             return;

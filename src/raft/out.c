@@ -11,6 +11,7 @@
 
 enum { OUT_MIN = 4, OUT_KEEP = 64 };
 
+/* Returns the outbox that collects the next update. */
 static struct outbox *filling(struct raft *raft)
 {
     return &raft->out[raft->filling];
@@ -36,7 +37,7 @@ uint64_t out_ticket_of(const struct raft *raft, raft_index index)
     uint64_t hard = ticket_of_hard_state(raft);
     uint64_t entries = log_ticket_of(&raft->log, index);
     if (entries == UINT64_MAX)
-        entries = raft->seq + 1;
+        entries = raft->seq + 1; /* no ticket covers the entry yet, so the next update writes it */
     return entries > hard ? entries : hard;
 }
 
@@ -88,10 +89,13 @@ void out_entry(struct raft *raft, const struct raft_entry *entry)
 void out_truncate(struct raft *raft, raft_index from)
 {
     struct outbox *out = filling(raft);
+
+    /* If the outbox keeps some of its entries, then the removed ones have never left it. */
     if (out->entries_count > 0 && out->entries[0].pos.index < from) {
         out->entries_count = (uint32_t)(from - out->entries[0].pos.index);
         return;
     }
+
     bool is_listed = out->entries_count == 0 || out->entries[0].pos.index > from;
     out->entries_count = 0;
     if (is_listed && (out->truncate_from == 0 || from < out->truncate_from))
@@ -139,6 +143,7 @@ static void clear(struct outbox *out)
         out->reads = NULL;
         out->reads_capacity = 0;
     }
+
     out->entries_count = out->packets_count = out->reads_count = out->installs_count = 0;
     out->truncate_from = 0;
     out->install_in = out->installed = false;
@@ -154,6 +159,8 @@ static raft_index apply_limit(const struct raft *raft)
         limit = raft->log.durable;
     if (raft->installing || raft->suspect || limit <= raft->handed)
         return raft->handed;
+
+    /* Limit the bytes that the driver is applying. If it is applying nothing, it gets one entry of any size. */
     uint64_t held = log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t first = log_bytes(&raft->log, raft->handed, raft->handed + 1);
     if (raft->handed > raft->applied && held + first > raft->options.apply_max_bytes)
@@ -169,6 +176,7 @@ static void take_apply(struct raft *raft, struct raft_update *update)
     update->apply_to = raft->handed;
     if (limit == raft->handed)
         return;
+
     uint64_t held = log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t max = raft->options.apply_max_bytes;
     update->apply_to = log_fit(&raft->log, raft->handed + 1, limit, held < max ? max - held : 0);
@@ -190,13 +198,16 @@ static void take_ticket(struct raft *raft, const struct outbox *out, struct raft
     bool has_entries = out->entries_count > 0 || out->truncate_from != 0;
     if (!raft->hard_dirty && !has_entries && !out->install_in && !out->installed)
         return;
+
     update->seq = ++raft->seq;
     update->flags |= RAFT_UPDATE_SYNC;
+
     if (raft->hard_dirty) {
         update->flags |= RAFT_UPDATE_HARD_STATE;
         raft->hard_dirty = false;
         raft->hard_seq = raft->seq;
     }
+
     if (has_entries)
         update->flags |= RAFT_UPDATE_ENTRIES;
     if (has_entries || out->installed)
@@ -229,10 +240,12 @@ static struct raft_pos promised(const struct raft *raft)
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)
 {
+    /* Create APPENDs and requests for installs only now, so that all events since the last update share them. */
     if (raft->replicate_wanted)
         replicate_all(raft);
     if (raft->installs_due)
         install_list(raft);
+
     struct outbox *out = filling(raft);
     struct raft_update update = {.term = raft->term,
                                  .vote = raft->vote,
@@ -249,9 +262,12 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
                                  .installs_count = out->installs_count,
                                  .role = raft->role,
                                  .leader = raft->leader};
+
     take_ticket(raft, out, &update);
     take_flags(raft, out, &update);
     take_apply(raft, &update);
+
+    /* Switch to the other outbox. The driver uses the arrays of this one until the next update. */
     raft->filling ^= 1;
     clear(filling(raft));
     *ret_update = update;

@@ -37,6 +37,7 @@ void progress_done(struct progress *p)
     memset(p, 0, sizeof(*p));
 }
 
+/* Returns APPEND number i of those in flight; 0 is the oldest. */
 static struct inflight *inflight_at(const struct progress *p, uint32_t i)
 {
     return &p->inflights[(p->inflight_first + i) & (p->inflight_capacity - 1)];
@@ -75,6 +76,7 @@ static void free_window(struct progress *p, raft_index index)
         p->inflight_first = (p->inflight_first + 1) & (p->inflight_capacity - 1);
         p->inflight_count--;
     }
+
     if (p->inflight_count == 0)
         p->unfilled = false;
 }
@@ -84,6 +86,7 @@ bool progress_ack(struct progress *p, raft_index index)
     free_window(p, index);
     if (index <= p->match)
         return false;
+
     p->match = index;
     if (p->next <= index)
         p->next = index + 1;
@@ -101,8 +104,12 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
         progress_probe(p);
         return true;
     }
+
     if (p->state != RAFT_PROBE || at != p->next - 1)
         return false; /* not a reply to the last probe */
+
+    /* Continue after the hint, but go back by at least one entry, and never to entries that the peer has
+     * acknowledged. */
     raft_index next = (hint < at ? hint : at - (at > 0)) + 1, before = p->next;
     p->next = next > p->match ? next : p->match + 1;
     p->probe_sent = p->next == before; /* if `next` has not moved, probe again only after a heartbeat reply */
@@ -118,6 +125,8 @@ bool progress_window_full(const struct progress *p, const struct raft_options *o
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes)
 {
     assert(p->state == RAFT_REPLICATE && first == p->next && last >= first);
+
+    /* If the ring is full, move its elements to the start of one with twice the size. */
     if (p->inflight_count == p->inflight_capacity) {
         uint32_t capacity = p->inflight_capacity == 0 ? INFLIGHT_MIN : p->inflight_capacity * 2;
         struct inflight *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -128,6 +137,7 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
         p->inflight_capacity = capacity;
         p->inflight_first = 0;
     }
+
     p->inflight_count++;
     *inflight_at(p, p->inflight_count - 1) = (struct inflight){first, last, bytes};
     p->inflight_bytes += bytes;
@@ -147,6 +157,8 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
     p->unfilled = false;
     if (p->state != RAFT_REPLICATE)
         return;
+
+    /* Find the APPEND by its first entry, and replace the planned range and size with the real ones. */
     raft_index first = last + 1 - count;
     for (uint32_t i = p->inflight_count; i-- > 0;) {
         struct inflight *f = inflight_at(p, i);
@@ -154,11 +166,14 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
             continue;
         if (last > f->last)
             return; /* this call describes an earlier APPEND that had the same first entry */
+
         bool is_short = last < f->last;
         p->inflight_bytes += bytes;
         p->inflight_bytes -= f->bytes;
         f->bytes = bytes;
         f->last = last;
+
+        /* The driver has sent fewer entries than planned, so the rest must be sent again. */
         if (is_short) {
             drop_window_from(p, count == 0 ? i : i + 1);
             p->next = last + 1 > p->match ? last + 1 : p->match + 1;
@@ -171,6 +186,7 @@ void progress_round(struct progress *p, raft_index last, uint64_t tick)
 {
     if (p->match < p->round_end)
         return;
+
     uint64_t ticks = tick - p->round_tick;
     p->round_ticks = ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX - 1;
     p->round_end = last;
@@ -183,6 +199,7 @@ void progress_check(const struct progress *p, const struct raft_options *options
     assert(p->inflight_count <= options->inflight_max_packets);
     if (p->state != RAFT_REPLICATE)
         assert(p->inflight_count == 0 && p->inflight_bytes == 0);
+
     uint64_t bytes = 0;
     raft_index above = 0;
     for (uint32_t i = 0; i < p->inflight_count; i++) {
@@ -192,6 +209,7 @@ void progress_check(const struct progress *p, const struct raft_options *options
         bytes += f->bytes;
     }
     assert(bytes == p->inflight_bytes);
+
     if (p->offered)
         assert(p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL);
 }

@@ -34,17 +34,18 @@ struct progress {
     bool ordered;        /* the peer must get a full install, even if entries or a delta would bring it up to date */
     bool offered;        /* `install` was offered */
     bool accepted;       /* the peer has accepted `install` */
+    /* The last entry that the peer has acknowledged, the next one to send, and the last one that it has applied. */
     raft_index match, next, applied;
-    raft_index sent_commit;
-    raft_index forgot_to; /* with `forgot`: the last entry that the peer had acknowledged */
-    uint64_t read_number; /* number of the last round of heartbeats for reads (read.c) that the peer has answered */
-    uint64_t heard_tick, retry_tick;
-    uint64_t confirmed_tick; /* when the leader sent the newest heartbeat that the peer has answered */
-    uint64_t peer_tick;      /* the peer's tick in its last heartbeat reply; 0: none since its start */
-    uint64_t marker;         /* session (id) of the unfinished install that the peer reports; 0: none */
-    uint64_t settled;        /* session of the last successful install */
-    uint32_t failures;       /* number of failed installs since the last success */
-    bool has_reported_disk;  /* the peer has replied, so disk_free_mb is known */
+    raft_index sent_commit; /* the commit index in the last APPEND */
+    raft_index forgot_to;   /* with `forgot`: the last entry that the peer had acknowledged */
+    uint64_t read_number;   /* number of the last round of heartbeats for reads (read.c) that the peer has answered */
+    uint64_t heard_tick, retry_tick; /* when the peer last replied; the earliest time to request an install again */
+    uint64_t confirmed_tick;         /* when the leader sent the newest heartbeat that the peer has answered */
+    uint64_t peer_tick;              /* the peer's tick in its last heartbeat reply; 0: none since its start */
+    uint64_t marker;                 /* session (id) of the unfinished install that the peer reports; 0: none */
+    uint64_t settled;                /* session of the last successful install */
+    uint32_t failures;               /* number of failed installs since the last success */
+    bool has_reported_disk;          /* the peer has replied, so disk_free_mb is known */
     uint32_t disk_free_mb;
     uint32_t unfilled_beats; /* heartbeat replies since `unfilled` was set */
     struct raft_install install;

@@ -10,6 +10,8 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
     assert(count <= RAFT_MEMBERS_MAX);
     if (count == 0)
         return UINT64_MAX;
+
+    /* Sort the indexes of the voters by insertion. */
     for (uint8_t i = 0; i < count; i++) {
         uint64_t index = index_of(arg, voters[i]);
         uint8_t at = i;
@@ -17,6 +19,8 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
             sorted[at] = sorted[at - 1];
         sorted[at] = index;
     }
+
+    /* The elements 0 to count / 2 are a majority, and this one is the lowest of them. */
     return sorted[count / 2];
 }
 
@@ -26,11 +30,13 @@ enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quor
     unsigned yes = 0, no = 0, needed = count / 2u + 1;
     if (count == 0)
         return QUORUM_WON;
+
     for (uint8_t i = 0; i < count; i++) {
         int ballot = ballot_of(arg, voters[i]);
         yes += ballot > 0;
         no += ballot < 0;
     }
+
     if (yes >= needed)
         return QUORUM_WON;
     return count - no < needed ? QUORUM_LOST : QUORUM_PENDING;
@@ -40,6 +46,8 @@ uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_o
 {
     if (config->voters_count == 0)
         return 0;
+
+    /* Without old voters, `old` is UINT64_MAX, so only the current voters count. */
     uint64_t now = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
     uint64_t old = quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
     return old < now ? old : now;
@@ -49,6 +57,8 @@ enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of 
 {
     if (config->voters_count == 0)
         return QUORUM_PENDING;
+
+    /* Without old voters, `old` is QUORUM_WON, so only the current voters count. */
     enum quorum_vote now = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
     enum quorum_vote old = quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
     if (now == QUORUM_LOST || old == QUORUM_LOST)

@@ -53,9 +53,11 @@ static void boot_promise(struct raft *raft, const struct raft_boot *boot)
     bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
     if (!(term_behind || log_behind || boot->suspect_log))
         return;
+
     raft->amnesia = true;
     raft->suspect = boot->suspect_log;
     raft->promised = log_behind ? promised : (struct raft_pos){0};
+
     if (term_behind) {
         raft->term = boot->promised_term;
         state_set_vote(raft, boot->promised_vote);
@@ -68,6 +70,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     assert(options->heartbeat_ticks > 0 && options->election_ticks > options->heartbeat_ticks);
     assert(options->inflight_max_packets > 0 && options->append_max_entries > 0);
     assert(boot->last >= boot->base.index);
+
     struct raft *raft = alloc_zero(sizeof(*raft));
     raft->options = *options;
     raft->self = options->self;
@@ -75,6 +78,8 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->tick = 1;
     raft->may_lead = RAFT_LEAD_YES;
     raft->disk_free_mb = UINT32_MAX;
+
+    /* Restore the state on disk. The applied index can be beyond the log only during an install, or after damage. */
     raft->term = boot->term;
     raft->vote = boot->vote;
     log_init(&raft->log, boot);
@@ -87,7 +92,10 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     if (raft->commit < raft->log.floor)
         raft->commit = raft->log.floor;
     raft->verified = raft->commit;
+
     boot_configs(raft, boot);
+
+    /* Find out what keeps this replica from leading or voting. */
     raft->quarantined = boot->quarantined;
     if (boot->install.kind != RAFT_INSTALL_NONE) {
         raft->installing = true;
@@ -96,6 +104,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     boot_promise(raft, boot);
     if (bad_applied && !raft->installing)
         raft->amnesia = raft->suspect = true; /* the applied index is beyond the log: rows or log are damaged */
+
     state_reset_timer(raft);
     return raft;
 }
@@ -122,10 +131,13 @@ static void tick_once(struct raft *raft)
     raft->tick++;
     if (raft->reads.forwards_count > 0)
         read_tick(raft);
+
     if (raft->role != RAFT_LEADER) {
         election_tick(raft);
         return;
     }
+
+    /* Each of these steps can end the leadership. */
     transfer_tick(raft);
     if (raft->role == RAFT_LEADER)
         election_check_quorum(raft);
@@ -154,7 +166,11 @@ void raft_forget_leader(struct raft *raft)
 {
     if (raft->role == RAFT_LEADER || raft->leader == 0)
         return;
+
     state_set_leader(raft, 0);
+
+    /* Shorten the timeout to a few ticks. Their number is random, so that the followers do not all campaign at once
+     * (thesis 3.4). */
     uint32_t soon = 1 + (uint32_t)rng_below(&raft->rng, raft->options.election_ticks / 3);
     if (raft->election_timeout > raft->election_elapsed + soon)
         raft->election_timeout = raft->election_elapsed + soon;
@@ -173,8 +189,11 @@ void raft_persisted(struct raft *raft, uint64_t seq)
     assert(seq <= raft->seq);
     if (seq <= raft->durable_seq)
         return;
+
     raft->durable_seq = seq;
     log_persisted(&raft->log, seq);
+
+    /* This node's own vote and its own entries count only once they are durable (R4). */
     election_own_vote(raft);
     if (raft->role == RAFT_LEADER)
         replicate_advance_commit(raft);
@@ -223,8 +242,10 @@ static bool is_foreign(const struct raft *raft, const struct raft_packet *packet
     if (packet->slot != raft->options.slot || packet->to != raft->self || packet->from == 0 ||
         packet->from == raft->self)
         return true;
+
     if (!is_reply(packet->kind))
         return false;
+
     if (packet->to_boot != raft->options.boot)
         return true;
     return packet->kind != RAFT_READ_REPLY && !member_is_member(member_config(raft), packet->from);
@@ -238,9 +259,12 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
                                                        [RAFT_APPEND] = RAFT_APPEND_REPLY,
                                                        [RAFT_HEARTBEAT] = RAFT_HEARTBEAT_REPLY,
                                                        [RAFT_INSTALL] = RAFT_INSTALL_REPLY};
+
+    /* Only the kinds in the table get a refusal. A node in amnesia does not answer vote requests at all (R19). */
     uint8_t kind = replies[packet->kind];
     if (kind == 0 || (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
         return ERR_IGNORED;
+
     struct raft_packet *reply = out_reply(raft, kind, packet);
     reply->flags |= RAFT_REFUSED;
     reply->pos = packet->pos;
@@ -256,12 +280,19 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
     if (is_vote && raft->amnesia)
         return false;
+
+    /* A node that has lost contact with the leader must not depose it while the others still hear from it (thesis
+     * 4.2.3). */
     if (is_vote && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
         return false;
+
+    /* A pre-vote request and its grant name the term of an election that has not begun yet (R7). */
     if (packet->term == raft->term || packet->kind == RAFT_PREVOTE)
         return true;
     if (packet->kind == RAFT_PREVOTE_REPLY && !(packet->flags & RAFT_REFUSED))
         return true;
+
+    /* The packet has a higher term, so this node becomes a follower (thesis 3.3). */
     bool leads = is_of_leader(packet->kind) && packet->kind != RAFT_TAKE_OVER;
     state_become_follower(raft, packet->term, leads ? packet->from : 0);
     return true;
@@ -305,13 +336,16 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
 {
     if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_foreign(raft, packet))
         return ERR_IGNORED;
+
     if (packet->term < raft->term)
         return answer_old_term(raft, packet);
     if (!adopt_term(raft, packet))
         return ERR_IGNORED;
+
     bool leads = is_of_leader(packet->kind);
     if (leads && packet->term == raft->term &&
         (raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from)))
         return ERR_IGNORED; /* a second leader in the same term: impossible without a fault */
+
     return dispatch(raft, packet);
 }

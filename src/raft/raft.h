@@ -210,9 +210,9 @@ raft_term raft_term_at(const struct raft *raft, raft_index index);
 void raft_check(const struct raft *raft);
 
 /* ---- events ----
- * Errors change nothing: ERR_NOT_LEADER, ERR_NO_LEADER, ERR_UNREADY (read during an install, in amnesia or quarantined),
- * ERR_BUSY, ERR_TOO_LARGE, ERR_TRANSFERRING, ERR_CONFIG_PENDING, ERR_BAD_PARAMETER, ERR_IGNORED (nothing to do, or a
- * packet of another group, start or term). */
+ * An event that returns an error changes nothing. The errors are ERR_NOT_LEADER, ERR_NO_LEADER, ERR_UNREADY (a read
+ * during an install, in amnesia or quarantined), ERR_BUSY, ERR_TOO_LARGE, ERR_TRANSFERRING, ERR_CONFIG_PENDING,
+ * ERR_BAD_PARAMETER and ERR_IGNORED (nothing to do, or a packet of another group, start or term). */
 void raft_tick(struct raft *raft, unsigned ticks);
 /* Reports ticks during which the group did not run, for example because the machine was suspended. They do not count
  * towards timeouts, but they do add to stale_ticks. */
@@ -252,8 +252,8 @@ void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq a
 void raft_applied(struct raft *raft, raft_index index);
 /* Reports that the log now begins after `to`. The driver may remove only entries whose effects are on disk (R12). */
 void raft_compacted(struct raft *raft, raft_index to);
-/* With lazy_commit: whether the latest commit index was not sent to the followers yet. raft_send_commit sends it with the
- * next update. */
+/* With lazy_commit: whether the latest commit index was not sent to the followers yet. raft_send_commit sends it with
+ * the next update. */
 bool raft_owes_commit(const struct raft *raft);
 void raft_send_commit(struct raft *raft);
 /* Reports which entries the driver has put into an APPEND: `count` entries that end at `last`. This module does not

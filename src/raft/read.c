@@ -25,6 +25,7 @@ static void answer(struct raft *raft, const struct read_wait *wait, raft_index i
         out_read(raft, wait->tag, index, err);
         return;
     }
+
     struct raft_packet *reply = out_packet(raft, RAFT_READ_REPLY, wait->from);
     reply->to_boot = wait->from_boot;
     reply->number = wait->tag;
@@ -53,6 +54,8 @@ static bool is_confirmed(const struct raft *raft)
 static void start_round(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
+
+    /* Swap the two arrays: the gathered reads start to run, and the empty array gathers the next ones. */
     struct read_wait *empty = reads->running;
     uint32_t capacity = reads->running_capacity;
     reads->running = reads->gathering;
@@ -61,6 +64,7 @@ static void start_round(struct raft *raft)
     reads->gathering = empty;
     reads->gathering_count = 0;
     reads->gathering_capacity = capacity;
+
     reads->round_number = ++reads->number;
     reads->round_index = raft->commit;
     if (!is_confirmed(raft)) /* send the round's heartbeats now, not at the next tick */
@@ -74,8 +78,12 @@ void read_advance(struct raft *raft)
     struct raft_reads *reads = &raft->reads;
     if (raft->role != RAFT_LEADER)
         return;
+
+    /* Until this leader has committed an entry of its term, its commit index may be too low (R16). */
     if (!replicate_has_own_term_commit(raft))
         return;
+
+    /* This loops because a round can be confirmed as soon as it starts, if this node is the only voter. */
     for (;;) {
         if (reads->running_count > 0) {
             if (!is_confirmed(raft))
@@ -84,6 +92,7 @@ void read_advance(struct raft *raft)
                 answer(raft, &reads->running[i], reads->round_index, OK);
             reads->running_count = 0;
         }
+
         if (reads->gathering_count == 0)
             return;
         start_round(raft);
@@ -96,6 +105,7 @@ static enum err gather(struct raft *raft, struct read_wait wait)
     struct raft_reads *reads = &raft->reads;
     if (reads->gathering_count >= RAFT_READS_MAX)
         return ERR_BUSY;
+
     reads->gathering =
         alloc_grow(reads->gathering, reads->gathering_count, &reads->gathering_capacity, sizeof(*reads->gathering));
     reads->gathering[reads->gathering_count++] = wait;
@@ -109,10 +119,12 @@ static enum err forward(struct raft *raft, uint64_t tag)
     struct raft_reads *reads = &raft->reads;
     if (reads->forwards_count >= RAFT_READS_MAX)
         return ERR_BUSY;
+
     reads->forwards =
         alloc_grow(reads->forwards, reads->forwards_count, &reads->forwards_capacity, sizeof(*reads->forwards));
     uint64_t number = ++reads->number;
     reads->forwards[reads->forwards_count++] = (struct read_forward){number, tag, raft->tick};
+
     struct raft_packet *packet = out_packet(raft, RAFT_READ, raft->leader);
     packet->number = number;
     return OK;
@@ -122,6 +134,7 @@ enum err raft_read(struct raft *raft, uint64_t tag)
 {
     if (raft->installing || raft->amnesia || raft->suspect || raft->quarantined)
         return ERR_UNREADY;
+
     if (raft->role == RAFT_LEADER)
         return gather(raft, (struct read_wait){raft->self, raft->options.boot, tag});
     if (raft->leader == 0)
@@ -129,6 +142,7 @@ enum err raft_read(struct raft *raft, uint64_t tag)
     return forward(raft, tag);
 }
 
+/* Returns 1 if the voter is the sender or the receiver of the READ request `arg`, else 0. */
 static uint64_t is_in_pair(const void *arg, node_id voter)
 {
     const struct raft_packet *request = arg;
@@ -163,8 +177,10 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
     for (uint32_t i = 0; i < reads->forwards_count; i++) {
         if (reads->forwards[i].number != packet->number)
             continue;
+
         bool refused = packet->flags & RAFT_REFUSED;
         out_read(raft, reads->forwards[i].tag, refused ? 0 : packet->commit, refused ? ERR_NO_LEADER : OK);
+
         reads->forwards_count--;
         memmove(reads->forwards + i, reads->forwards + i + 1, (reads->forwards_count - i) * sizeof(*reads->forwards));
         return OK;
@@ -199,6 +215,7 @@ void read_tick(struct raft *raft)
         out_read(raft, reads->forwards[gone].tag, 0, ERR_NO_LEADER);
         gone++;
     }
+
     if (gone == 0)
         return;
     reads->forwards_count -= gone;

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* APPEND and HEARTBEAT on a follower (thesis 3.5), and their replies on the leader.
  *
- * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so they
- * are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
+ * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so
+ * they are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
  *
  * Labels such as R2 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
+/* If the driver has not called raft_filled after this many heartbeat replies, the leader probes the peer again. */
 enum { UNFILLED_BEATS_MAX = 5 };
 
 /* Whether the entries of an APPEND are consecutive, and have valid terms, kinds and configurations. */
@@ -95,12 +96,16 @@ static raft_index merge_entries(struct raft *raft, const struct raft_packet *pac
 {
     raft_index end = packet->pos.index;
     bool busy = is_overloaded(raft);
+
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
+
+        /* Keep an entry that the log already has. A late APPEND must not remove the entries that follow it. */
         if (entry->pos.index <= raft->log.last && log_term(&raft->log, entry->pos.index) == entry->pos.term) {
             end = entry->pos.index;
             continue;
         }
+
         if (busy)
             return end;
         if (entry->pos.index <= raft->log.last)
@@ -125,6 +130,7 @@ static void hear_forgot(struct raft *raft, const struct raft_packet *packet)
         return;
     if (raft->amnesia && packet->hint.index <= raft->promised.index)
         return;
+
     raft->amnesia = true;
     raft->promised = packet->hint;
     raft->hard_dirty = true; /* forces a write, which stores `promised` for the next start */
@@ -140,18 +146,25 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
 {
     if (!has_valid_entries(packet) || is_install_unwritten(raft))
         return ERR_IGNORED;
+
     state_hear_leader(raft, packet);
     hear_forgot(raft, packet);
+
+    /* Nothing is appended during an install (R17B), or to a damaged log. */
     if (raft->installing || raft->suspect) {
         refuse(raft, packet, log_last(&raft->log));
         return OK;
     }
+
+    /* Committed entries are the same in the leader's log, and are never changed (R17C). The reply tells the leader
+     * to continue after them. */
     raft_index before = packet->pos.index;
     if (before < raft->commit) {
         ack(raft, packet, raft->commit);
         return OK;
     }
-    /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). */
+    /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). If it
+     * has, the two logs are equal up to that entry (thesis 3.5). */
     if ((before > raft->log.last || packet->pos.term == 0 ? before != 0
                                                           : log_term(&raft->log, before) != packet->pos.term)) {
         refuse(raft, packet, log_find_hint(&raft->log, before, packet->pos.term));
@@ -159,12 +172,13 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     }
     if (before > raft->log.last || before < raft->log.floor)
         return ERR_IGNORED; /* a safeguard: the checks above exclude this case */
+
     raft_index end = merge_entries(raft, packet);
     if (end > raft->verified)
         raft->verified = end;
     follow_commit(raft, packet->commit);
     state_check_amnesia(raft);
-    /* No reply if entries were refused because of overload: the leader tries again after a heartbeat. */
+    /* Send no reply if entries were left out because of overload. The leader tries again after a heartbeat. */
     if (end == before + packet->entries_count)
         ack(raft, packet, raft->verified);
     return OK;
@@ -178,6 +192,7 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
         follow_commit(raft, packet->commit);
         state_hear_commit(raft, packet);
     }
+
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = applying_to(raft);
     reply->tick = raft->tick;
@@ -191,12 +206,14 @@ static void hear_boot(struct raft *raft, struct progress *p, const struct raft_p
 {
     if (p->boot == packet->from_boot)
         return;
+
     bool restarted = p->boot != 0;
     p->boot = packet->from_boot;
     p->accepted = false; /* the peer may have lost its record of the install: offer it again */
     p->settled = 0;      /* if the peer still reports an install, that install is unfinished */
     p->applied = packet->applied;
     p->peer_tick = 0;
+
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
         /* Resume after match, unless those entries are compacted. The peer's log may be longer than match, so a
          * probe at `next` can still avoid an install. */
@@ -216,7 +233,9 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
     p->unable = packet->flags & RAFT_UNABLE;
     if (p->amnesia)
         p->forgot = false; /* the peer now knows that it has lost entries */
+
     p->marker = packet->flags & RAFT_INSTALLING ? packet->install.session : 0;
+
     if (!(packet->flags & RAFT_INSTALLING)) {
         if (packet->kind != RAFT_HEARTBEAT_REPLY)
             return;
@@ -227,6 +246,9 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
         }
         return;
     }
+
+    /* A late reply can still report the install that has just succeeded. Without a session, the flag asks for a full
+     * install. */
     bool is_old = p->marker != 0 && p->marker == p->settled;
     if (!p->offered && !p->needs_install && !is_old)
         replicate_need_install(raft, p, p->marker == 0);
@@ -236,10 +258,13 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
 {
     if (raft->role != RAFT_LEADER)
         return NULL;
+
+    /* Ignore a late reply from before the peer's last restart. */
     struct progress *p = member_peer(raft, packet->from);
     if (p == NULL || packet->from_boot < p->boot)
         return NULL;
     hear_boot(raft, p, packet);
+
     p->active = true;
     p->heard_tick = raft->tick;
     p->has_reported_disk = true;
@@ -247,6 +272,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     if (packet->applied > p->applied)
         p->applied = packet->applied;
     p->is_applying = packet->commit > packet->applied;
+
     bool was_unfit = p->amnesia || p->forgot;
     hear_flags(raft, p, packet);
     if (!was_unfit || p->amnesia || p->forgot)
@@ -261,11 +287,15 @@ static void hear_refusal(struct raft *raft, struct progress *p, const struct raf
 {
     bool lost = p->state == RAFT_PROBE && packet->pos.index == p->next - 1 && packet->pos.index <= p->match &&
                 p->match > 0 && p->boot > p->match_boot;
+
     if (lost) {
         p->forgot = !p->amnesia;
         p->forgot_to = p->match;
         p->match = 0;
     }
+
+    /* Find the last entry of this log that can match the peer's hint. If the hint is below the base, use it as it
+     * is: `next` then falls below the base too, and replicate_peer starts an install. */
     struct raft_pos hint = log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
     raft_index at = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
     if (progress_refuse(p, packet->pos.index, at, raft->log.base.index))
@@ -279,6 +309,9 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
     bool moved = progress_ack(p, index);
     if (index >= p->match) /* the restarted peer has confirmed `match` only if it acknowledges that much */
         p->match_boot = p->boot;
+
+    /* A probe has succeeded if the peer acknowledges at least `match`. An install is unnecessary if the peer turns
+     * out to have all entries up to the base. */
     bool meets = p->state == RAFT_PROBE && (moved || index == p->match);
     bool caught_up = (p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL) && moved && !p->ordered &&
                      p->match >= raft->log.base.index;
@@ -290,6 +323,7 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
         progress_replicate(p);
     raft->replicate_wanted = true;
     progress_round(p, raft->log.last, raft->tick);
+
     if (moved) {
         replicate_advance_commit(raft);
         transfer_advance(raft);
@@ -301,11 +335,14 @@ enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
     struct progress *p = recv_from_peer(raft, packet);
     if (p == NULL || packet->number != p->session)
         return ERR_IGNORED;
+
+    /* A peer that refuses because of an install says nothing about its log. hear_flags has handled that case. */
     if (packet->flags & RAFT_REFUSED) {
         if (!(packet->flags & RAFT_INSTALLING))
             hear_refusal(raft, p, packet);
         return OK;
     }
+
     if (packet->pos.index > raft->log.last)
         return ERR_IGNORED;
     hear_ack(raft, p, packet->pos.index);
@@ -325,6 +362,7 @@ static void probe_again(struct raft *raft, struct progress *p)
         raft->replicate_wanted = true;
         return;
     }
+
     p->unfilled_beats = 0;
     if (p->state == RAFT_PROBE) {
         p->probe_sent = false;
@@ -348,10 +386,17 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     struct progress *p = recv_from_peer(raft, packet);
     if (p == NULL)
         return ERR_IGNORED;
+
+    /* The echo is the tick at which this leader sent the heartbeat. The reply proves the leadership only for that
+     * time, however late it arrives. */
     p->peer_tick = packet->tick;
     if (packet->echo > p->confirmed_tick && packet->echo <= raft->tick)
         p->confirmed_tick = packet->echo;
+
     probe_again(raft, p);
+
+    /* The reply also counts for the round of heartbeats that confirms reads (read.c), unless the peer has lost
+     * entries (R19). */
     if (packet->number > p->read_number && packet->number <= raft->reads.number && !(p->amnesia || p->forgot)) {
         p->read_number = packet->number;
         read_advance(raft);

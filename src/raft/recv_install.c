@@ -41,23 +41,29 @@ static void refuse(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
     reply->flags |= RAFT_REFUSED;
-    /* This node acknowledges nothing during an install, so a new leader may be unable to commit, and so to offer a later
-     * target. It learns here how far the log is committed. */
+
+    /* Tell the leader how far the log is committed. This node acknowledges nothing during an install, so a new leader
+     * may have no other way to advance its commit index, which it needs to offer a later target. */
     reply->commit = raft->amnesia ? 0 : raft->commit;
 }
 
-/* Whether this node can start the install. An unfinished full install has removed the old rows, so it needs another full
- * one. */
+/* Whether this node can start the install. An unfinished full install has removed the old rows, so it needs another
+ * full one. */
 static bool is_acceptable(const struct raft *raft, const struct raft_install *offer)
 {
     if (!raft->suspect && offer->target.index < raft->applied)
         return false; /* applied entries cannot be undone: the leader must first apply more */
     if (!raft->suspect && offer->target.index < raft->log.base.index)
         return false; /* the node has acknowledged the entries up to its base, and must not go back */
+
     if (offer->kind == RAFT_FULL)
         return true;
+
+    /* A delta changes the existing rows, so they must be intact, and must have reached the delta's base. */
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)
         return false;
+
+    /* A delta can replace an unfinished delta, unless the rows may already be newer than its target. */
     return !raft->installing || (raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index);
 }
 
@@ -70,8 +76,10 @@ static void accept(struct raft *raft, const struct raft_packet *packet)
     raft->install_is_reported = true;
     raft->install_last_term = raft->term;
     raft->install_last_session = packet->install.session;
+
     out->install_in = true;
     out->install = packet->install;
+
     struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
     reply->wait_seq = raft->seq + 1;
 }
@@ -92,9 +100,14 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
     struct outbox *out = &raft->out[raft->filling];
+
+    /* An update can describe only one start or end of an install. The leader repeats an offer that is ignored. */
     if (!is_valid_offer(packet) || out->installed || out->install_in)
         return ERR_IGNORED;
+
     state_hear_leader(raft, packet);
+
+    /* The leader repeats its offer until it gets a reply. */
     if (raft->installing && raft->install.session == offer->session) {
         if (!raft->install_is_reported) { /* after a restart: the driver continues after the last stored row */
             accept(raft, packet);
@@ -104,12 +117,15 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
         reply->wait_seq = raft->seq; /* the marker is written with this ticket or an earlier one */
         return OK;
     }
+
+    /* A log that has the target needs no install, unless this replica is damaged or the leader has ordered one. */
     bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
     bool is_wanted = raft->suspect || raft->quarantined || (packet->flags & RAFT_ORDERED && !is_late);
     if (!raft->installing && !is_wanted && has_target(raft, offer->target)) {
         ack_target(raft, packet);
         return OK;
     }
+
     if (is_late)
         return ERR_IGNORED;
     if (!is_acceptable(raft, offer)) {
@@ -126,6 +142,8 @@ static void finish(struct raft *raft)
 {
     struct outbox *out = &raft->out[raft->filling];
     struct raft_pos target = raft->install.target;
+
+    /* If the install empties the log, its unwritten changes are dropped too. */
     if (!log_survives(&raft->log, target)) {
         out->entries_count = 0;
         out->truncate_from = 0;
@@ -134,6 +152,7 @@ static void finish(struct raft *raft)
     member_install(raft, &raft->install);
     out->installed = true;
     out->install = raft->install;
+
     raft->applied = raft->handed = target.index;
     if (raft->commit < target.index)
         raft->commit = target.index;
@@ -141,6 +160,8 @@ static void finish(struct raft *raft)
         raft->commit = raft->log.last;
     if (raft->verified < raft->commit || raft->verified > raft->log.last)
         raft->verified = raft->commit;
+
+    /* Only a full install repairs damage. */
     if (raft->install.kind == RAFT_FULL)
         raft->suspect = raft->quarantined = false;
     raft->installing = false;
@@ -152,17 +173,22 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
         return;
     if (ok)
         finish(raft);
+
     if (raft->role != RAFT_FOLLOWER || raft->leader == 0)
         return; /* the next leader will offer an install again */
+
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
     reply->to_boot = raft->leader_boot;
     reply->flags |= out_unfit_flags(raft);
+
     if (!ok) {
         reply->flags |= RAFT_REFUSED | RAFT_INSTALLING;
         reply->hint = raft->install.target; /* tells the leader that the rows did not match the digest */
         return;
     }
+
+    /* The next update writes the result. Report the success only when that is durable (R14). */
     reply->pos = raft->install.target;
     reply->wait_seq = raft->seq + 1;
 }
@@ -173,6 +199,7 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
     struct progress *p = recv_from_peer(raft, packet);
     if (p == NULL || !p->offered || packet->install.session != p->install.session)
         return ERR_IGNORED;
+
     if (packet->flags & RAFT_REFUSED) {
         /* After a failed delta, require a full install. The exception is a peer that has restarted with an applied
          * index below the delta's base: a delta from that lower index can still succeed. */
@@ -181,10 +208,14 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }
+
+    /* The peer has accepted the offer, and is fetching the rows. */
     if (packet->flags & RAFT_INSTALLING) {
         p->accepted = true;
         return OK;
     }
+
+    /* The peer has finished the install, or its log already had the target. */
     if (packet->pos.index == p->install.target.index)
         install_settle(raft, p, packet->pos.index);
     return OK;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PREVOTE and VOTE requests (thesis 3.4, 3.6.1, 9.6), and their replies.
  *
- * raft.c has already compared the terms, and ignored the request if there is an active leader (4.2.3), unless it has the flag
- * TRANSFER. Learners vote too, because they may be voters without knowing it yet.
+ * raft.c has already compared the terms, and ignored the request if there is an active leader (4.2.3), unless it has
+ * the flag TRANSFER. Learners vote too, because they may be voters without knowing it yet.
  *
  * Labels such as R7 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
@@ -49,6 +49,7 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
         raft->refusals++;
         raft->refused = packet->from;
     }
+
     if (yes)
         give_way(raft, packet->from);
     answer(raft, packet, yes);
@@ -61,6 +62,9 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED; /* this node has lost state, and may already have voted in this term */
     if (packet->kind == RAFT_PREVOTE)
         return recv_prevote(raft, packet);
+
+    /* Vote for at most one candidate in a term (thesis 3.4), and only if its log is at least as up-to-date as this
+     * one (thesis 3.6.1). */
     bool free = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
     bool yes = (free || raft->vote == packet->from) && raft->role != RAFT_LEADER && is_recent(raft, packet->pos);
     if (yes) {
@@ -68,6 +72,8 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
             state_set_vote(raft, packet->from);
         state_reset_timer(raft);
     }
+
+    /* The reply waits until the vote is durable (R1), as every packet from out_packet does. */
     answer(raft, packet, yes);
     return OK;
 }
@@ -80,6 +86,7 @@ enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
     if (packet->number != raft->campaign)
         return ERR_IGNORED;
+
     bool yes = !(packet->flags & RAFT_REFUSED);
     if (yes && packet->flags & RAFT_AMNESIA)
         return ERR_IGNORED;

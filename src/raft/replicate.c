@@ -30,6 +30,7 @@ bool replicate_advance_commit(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER)
         return false;
+
     raft_index index = quorum_index(member_config(raft), match_of, raft);
     if (index > raft->log.last)
         index = raft->log.last;
@@ -37,7 +38,10 @@ bool replicate_advance_commit(struct raft *raft)
         return false;
     if (log_term(&raft->log, index) != raft->term)
         return false;
+
     state_set_commit(raft, index);
+
+    /* The followers, waiting reads and a change of the configuration all depend on the commit index. */
     raft->replicate_wanted = true;
     read_advance(raft);
     member_after_commit(raft);
@@ -59,6 +63,7 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
         if (entry->kind == RAFT_ENTRY_CONFIG)
             member_push(raft, entry->pos, entry->config);
     }
+
     raft->verified = raft->log.last;
     raft->replicate_wanted = true;
 }
@@ -106,13 +111,16 @@ static void send_range(struct raft *raft, struct progress *p, raft_index first, 
     p->sent_commit = raft->commit;
 }
 
-/* Returns the end of a range of at most `budget` bytes. *ret_known is false if the sizes are unknown. */
+/* Returns the last entry of an APPEND that begins at `first` and has at most `budget` bytes, and stores its size in
+ * *ret_bytes. The sizes of applied entries are unknown: *ret_known is then false, and *ret_bytes is the whole
+ * budget. */
 static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
                             bool *ret_known)
 {
     raft_index last = raft->log.last;
     if (last - first >= raft->options.append_max_entries)
         last = first + raft->options.append_max_entries - 1;
+
     *ret_known = first > raft->log.floor;
     *ret_bytes = budget;
     if (*ret_known) {
@@ -135,6 +143,7 @@ static void probe(struct raft *raft, struct progress *p)
     if (p->probe_sent)
         return;
     p->probe_sent = true;
+
     uint64_t bytes;
     bool known;
     uint32_t budget = raft->options.append_max_bytes;
@@ -156,6 +165,7 @@ static void stream(struct raft *raft, struct progress *p)
         progress_sent(p, first, last, bytes);
         p->unfilled = !known;
     }
+
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
         return;
     /* The peer lacks only the new commit index. Send it in an empty APPEND, now or after raft_send_commit. If that
@@ -175,6 +185,7 @@ static void replicate_peer(struct raft *raft, struct progress *p)
         replicate_need_install(raft, p, false);
         return;
     }
+
     if (p->state == RAFT_PROBE)
         probe(raft, p);
     else
@@ -206,6 +217,7 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
     p->ordered |= ordered;
     if (p->offered)
         return;
+
     progress_probe(p); /* forgets the APPENDs in flight */
     p->state = p->ordered ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
     p->needs_install = true;
@@ -222,6 +234,7 @@ void replicate_heartbeats(struct raft *raft)
     raft->heartbeat_elapsed = 0;
     bool is_confirmed =
         replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick && !raft->take_over_sent;
+
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
@@ -265,6 +278,7 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
         return ERR_TRANSFERRING;
     if (count == 0)
         return ERR_IGNORED;
+
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
         assert(entries[i].kind == RAFT_ENTRY_DATA || entries[i].kind == RAFT_ENTRY_EMPTY);
@@ -277,6 +291,7 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
     uint64_t held = log_bytes(&raft->log, raft->commit, raft->log.last);
     if (bytes > 0 && held > 0 && held + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
+
     replicate_append(raft, entries, count);
     *ret_first = entries[0].pos;
     return OK;
@@ -287,6 +302,7 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
     struct progress *p = member_peer(raft, to);
     if (p == NULL)
         return;
+
     bool waited = p->unfilled;
     progress_filled(p, last, count, bytes);
     if ((waited || p->next <= raft->log.last) && !progress_window_full(p, &raft->options))
@@ -298,6 +314,7 @@ void raft_unreachable(struct raft *raft, node_id peer)
     struct progress *p = member_peer(raft, peer);
     if (raft->transfer_to == peer && !raft->leaving) /* otherwise proposals stay blocked until the transfer times out */
         transfer_end(raft);
+
     if (p == NULL || p->state != RAFT_REPLICATE)
         return;
     p->next = p->match + 1;

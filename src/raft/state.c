@@ -21,6 +21,7 @@ void state_set_leader(struct raft *raft, node_id leader)
         raft->refusals = 0;
     if (raft->leader == leader)
         return;
+
     raft->leader = leader;
     raft->leader_changed = true;
     read_refuse_forwards(raft);
@@ -59,10 +60,12 @@ static void drop_leadership(struct raft *raft)
     free(raft->peers);
     raft->peers = NULL;
     raft->peers_count = 0;
+
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
     raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->sends_commit = false;
     raft->leader_tick = raft->tick;
+
     read_refuse_all(raft);
     state_reset_timer(raft);
 }
@@ -70,7 +73,10 @@ static void drop_leadership(struct raft *raft)
 void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
     bool led = raft->role == RAFT_LEADER;
+
+    /* Save this value first: state_current_tick can compute it only while this node still leads. */
     raft->current_tick = state_current_tick(raft);
+
     if (term > raft->term)
         set_term(raft, term);
     set_role(raft, RAFT_FOLLOWER);
@@ -84,13 +90,16 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 void state_become_candidate(struct raft *raft, bool pre)
 {
     assert(raft->role != RAFT_LEADER);
+
     state_set_leader(raft, 0);
     raft->ballots_count = 0;
     raft->campaign++;
+
     if (!pre)
         set_term(raft, raft->term + 1);
     if (!pre)
         state_set_vote(raft, raft->self);
+
     set_role(raft, pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE);
     state_reset_timer(raft);
 }
@@ -101,17 +110,22 @@ void state_become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE);
     assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
+
     set_role(raft, RAFT_LEADER);
     raft->ballots_count = 0;
     raft->campaign_transfer = false;
     state_set_leader(raft, raft->self);
+
     raft->verified = raft->log.last;
     raft->heartbeat_elapsed = raft->installs_elapsed = raft->check_elapsed = 0;
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
     member_rebuild_peers(raft);
+
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
+
+    /* A quarantined node leads only to bring a healthy replica up to date (is_needed in election.c). */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->refused);
 }
@@ -148,6 +162,9 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     uint64_t tick = heartbeat->to_boot == raft->options.boot ? heartbeat->echo : 0;
     if (heartbeat->flags & RAFT_UNCONFIRMED || tick <= raft->current_tick || tick > raft->tick)
         return;
+
+    /* Wait for only one index at a time. If each heartbeat replaced it, a replica that lags a little would never
+     * reach it. */
     if (raft->applied >= heartbeat->commit) {
         raft->current_tick = tick;
         raft->awaited_tick = 0;
@@ -181,8 +198,11 @@ void state_check_amnesia(struct raft *raft)
 {
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;
+
     if (log_term(&raft->log, raft->commit) != raft->term)
         return;
+
+    /* The lost entries must be durable again, and must come from the leader's log. */
     if (raft->log.durable < raft->commit || raft->log.durable < raft->promised.index ||
         raft->verified < raft->promised.index)
         return;

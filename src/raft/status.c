@@ -103,6 +103,7 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     struct raft_status *ret = ret_status;
     uint64_t current_tick = state_current_tick(raft);
     memset(ret, 0, offsetof(struct raft_status, peers)); /* fill_leader sets peers */
+
     ret->slot = raft->options.slot;
     ret->self = raft->self;
     ret->leader = raft->leader;
@@ -113,6 +114,7 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->installing = raft->installing;
     ret->quarantined = raft->quarantined;
     ret->may_lead = raft->may_lead == RAFT_LEAD_YES;
+
     ret->commit = raft->commit;
     ret->applied = raft->applied;
     ret->verified = raft->verified;
@@ -121,12 +123,14 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->last = log_last(&raft->log);
     ret->seq = raft->seq;
     ret->durable_seq = raft->durable_seq;
+
     ret->config = *member_config(raft);
     ret->config_pos = member_config_pos(raft);
     ret->config_pending = member_config_pos(raft).index > raft->commit;
     ret->uncommitted_bytes = log_bytes(&raft->log, raft->commit, raft->log.last);
     ret->stale_ticks = current_tick == 0 ? UINT64_MAX : raft->tick - current_tick;
     ret->install = raft->install;
+
     if (raft->role == RAFT_LEADER)
         fill_leader(raft, ret);
 }

@@ -25,9 +25,12 @@ void transfer_advance(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft->transfer_to == 0 || raft->take_over_sent)
         return;
+
+    /* The target needs the whole log first. Otherwise the voters that have more entries would refuse it. */
     const struct progress *p = member_peer(raft, raft->transfer_to);
     if (p == NULL || p->match < raft->log.last)
         return;
+
     raft->take_over_sent = true;
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
@@ -62,12 +65,14 @@ void transfer_tick(struct raft *raft)
             make_way(raft);
         return;
     }
+
     if (++raft->transfer_elapsed >= raft->options.election_ticks) {
         transfer_end(raft);
         if (raft->leaving)
             state_become_follower(raft, raft->term, 0);
         return;
     }
+
     if (raft->transfer_elapsed % raft->options.heartbeat_ticks == 0) {
         raft->take_over_sent = false; /* send TAKE_OVER again, as it may be lost */
         transfer_advance(raft);
@@ -96,9 +101,11 @@ void transfer_leave(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft->leaving)
         return;
+
     raft->leaving = true;
     if (raft->transfer_to != 0)
         return;
+
     node_id heir = find_heir(raft, 0);
     if (heir == 0)
         state_become_follower(raft, raft->term, 0);
