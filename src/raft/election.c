@@ -17,8 +17,10 @@ static bool is_eligible(const struct raft *raft)
         return true;
 
     uint32_t count = raft->configs_count;
-    return count > 1 && raft->configs[count - 1].pos.index > raft->commit &&
-           member_is_voter(&raft->configs[count - 2].config, raft->self);
+    if (count < 2)
+        return false;
+    const struct raft_config_at *current = &raft->configs[count - 1], *previous = &raft->configs[count - 2];
+    return current->pos.index > raft->commit && member_is_voter(&previous->config, raft->self);
 }
 
 /* Whether this replica must campaign although it is quarantined. If only quarantined replicas have the newest
@@ -44,8 +46,13 @@ bool election_is_fit(const struct raft *raft)
 {
     if (raft->self == 0 || !is_eligible(raft))
         return false;
-    return is_willing(raft) && !raft->installing && !raft->amnesia && !raft->suspect &&
-           (!raft->quarantined || is_needed(raft)) && raft->log.durable == raft->log.last;
+    if (!is_willing(raft))
+        return false;
+    if (raft->installing || raft->amnesia || raft->suspect)
+        return false;
+    if (raft->quarantined && !is_needed(raft))
+        return false;
+    return raft->log.durable == raft->log.last;
 }
 
 /* Returns a voter's answer in the running campaign: 1 for yes, -1 for no, 0 for none yet. */
@@ -108,9 +115,9 @@ void election_start(struct raft *raft, bool pre, bool transfer)
 
 void election_own_vote(struct raft *raft)
 {
-    if (raft->role != RAFT_CANDIDATE || raft->hard_dirty || raft->hard_seq > raft->durable_seq)
-        return;
-    election_count(raft, raft->self, true);
+    bool is_vote_durable = !raft->hard_dirty && raft->hard_seq <= raft->durable_seq;
+    if (raft->role == RAFT_CANDIDATE && is_vote_durable)
+        election_count(raft, raft->self, true);
 }
 
 void election_count(struct raft *raft, node_id voter, bool yes)
@@ -151,7 +158,9 @@ static int heard_of(const void *arg, node_id voter)
     if (voter == raft->self)
         return 1;
     const struct progress *p = member_peer(raft, voter);
-    return p != NULL && p->active && !(p->amnesia || p->forgot) ? 1 : -1;
+    if (p == NULL || !p->active)
+        return -1;
+    return p->amnesia || p->forgot ? -1 : 1;
 }
 
 /* CheckQuorum: a leader steps down if it has not heard from a majority for an election timeout, because it cannot

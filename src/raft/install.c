@@ -59,7 +59,7 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
 }
 
 /* Forgets the peer's install, and returns the peer to the state PROBE. */
-static void end(struct progress *p)
+static void end_install(struct progress *p)
 {
     p->offered = p->accepted = p->needs_install = false;
     p->install.kind = RAFT_INSTALL_NONE;
@@ -77,7 +77,7 @@ void install_settle(struct raft *raft, struct progress *p, raft_index at)
     p->match = at;
     p->next = at + 1;
     p->match_boot = p->boot;
-    end(p);
+    end_install(p);
 
     raft->replicate_wanted = true;
     replicate_advance_commit(raft);
@@ -86,11 +86,11 @@ void install_settle(struct raft *raft, struct progress *p, raft_index at)
 void install_fail(struct raft *raft, struct progress *p)
 {
     /* The delay before the next attempt doubles with each failure, up to a limit. */
-    uint32_t shift = p->failures < FAILURES_SHIFT_MAX ? p->failures : FAILURES_SHIFT_MAX;
+    uint32_t shift = MIN(p->failures, FAILURES_SHIFT_MAX);
     p->failures++;
     p->retry_tick = raft->tick + ((uint64_t)raft->options.heartbeat_ticks << shift);
 
-    end(p);
+    end_install(p);
     if (p->ordered)
         replicate_need_install(raft, p, true);
     else

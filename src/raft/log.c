@@ -54,6 +54,12 @@ static void push_sum(struct raft_log *log, uint32_t size_bytes)
     *sum_at(log, log->last + 1) = before + size_bytes;
 }
 
+/* Returns pending write number i; 0 is the oldest. */
+static struct log_pending *pending_at(const struct raft_log *log, uint32_t i)
+{
+    return &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+}
+
 /* Records that the entries from `first` on have this term. */
 static void push_run(struct raft_log *log, raft_term term, raft_index first)
 {
@@ -74,8 +80,8 @@ void log_init(struct raft_log *log, const struct raft_boot *boot)
     for (uint32_t i = 0; i < boot->trail_count; i++)
         push_run(log, boot->trail[i].term, boot->trail[i].first);
 
-    raft_index applied = boot->applied < boot->last ? boot->applied : boot->last;
-    log->floor = applied > log->base.index ? applied : log->base.index;
+    raft_index applied = MIN(boot->applied, boot->last);
+    log->floor = MAX(applied, log->base.index);
 
     /* Add the sizes of the entries above the floor. push_sum appends after log->last, so let that index grow again. */
     log->last = log->floor;
@@ -166,17 +172,23 @@ void log_truncate(struct raft_log *log, raft_index from)
     if (log->durable > log->last)
         log->durable = log->last;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        struct log_pending *p = pending_at(log, i);
         if (p->high > log->last)
             p->high = log->last;
     }
+}
+
+/* Returns the last index of run number `run`. */
+static raft_index run_end(const struct raft_log *log, uint32_t run)
+{
+    return run + 1 < log->trail_count ? log->trail[run + 1].first - 1 : log->last;
 }
 
 /* Removes the runs that end at or below `to`, and shortens the run that continues above it. */
 static void cut_trail(struct raft_log *log, raft_index to)
 {
     uint32_t gone = 0;
-    while (gone < log->trail_count && (gone + 1 < log->trail_count ? log->trail[gone + 1].first - 1 : log->last) <= to)
+    while (gone < log->trail_count && run_end(log, gone) <= to)
         gone++;
     log->trail_count -= gone;
     memmove(log->trail, log->trail + gone, log->trail_count * sizeof(*log->trail));
@@ -232,15 +244,15 @@ void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
         uint32_t capacity = log->pending_capacity == 0 ? PENDING_MIN : log->pending_capacity * 2;
         struct log_pending *bigger = alloc_array(capacity, sizeof(*bigger));
         for (uint32_t i = 0; i < log->pending_count; i++)
-            bigger[i] = log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+            bigger[i] = *pending_at(log, i);
         free(log->pending);
         log->pending = bigger;
         log->pending_capacity = capacity;
         log->pending_first = 0;
     }
 
-    uint32_t end = (log->pending_first + log->pending_count++) & (log->pending_capacity - 1);
-    log->pending[end] = (struct log_pending){seq, high};
+    *pending_at(log, log->pending_count) = (struct log_pending){seq, high};
+    log->pending_count++;
 }
 
 void log_persisted(struct raft_log *log, uint64_t seq)
@@ -259,7 +271,7 @@ uint64_t log_ticket_of(const struct raft_log *log, raft_index index)
     if (index <= log->durable)
         return 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        const struct log_pending *p = pending_at(log, i);
         if (p->high >= index)
             return p->seq;
     }
@@ -317,8 +329,10 @@ void log_check(const struct raft_log *log)
     raft_term term = log->base.term;
     for (uint32_t i = 0; i < log->trail_count; i++) {
         const struct raft_trail_run *run = &log->trail[i];
-        raft_index above = i == 0 ? log->base.index + 1 : log->trail[i - 1].first + 1;
-        assert(i == 0 ? run->first == above && run->term >= term : run->first >= above && run->term > term);
+        if (i == 0)
+            assert(run->first == log->base.index + 1 && run->term >= term);
+        else
+            assert(run->first > log->trail[i - 1].first && run->term > term);
         assert(run->first <= log->last);
         term = run->term;
     }
@@ -326,7 +340,7 @@ void log_check(const struct raft_log *log)
     /* The pending writes are in the order of their tickets. */
     uint64_t seq = 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        const struct log_pending *p = pending_at(log, i);
         assert(p->seq > seq && p->high <= log->last);
         seq = p->seq;
     }

@@ -74,15 +74,16 @@ static bool is_disjoint(const node_id *a, uint8_t a_count, const node_id *b, uin
 /* Whether the lists are well formed, there is a voter, and no node is both voter and learner. */
 bool member_is_valid(const struct raft_config *c)
 {
-    if (!is_sorted(c->voters, c->voters_count) || c->voters_count == 0 ||
-        !is_sorted(c->voters_old, c->voters_old_count) || !is_sorted(c->learners, c->learners_count) ||
-        !is_sorted(c->learners_next, c->learners_next_count))
+    if (!is_sorted(c->voters, c->voters_count) || !is_sorted(c->voters_old, c->voters_old_count))
+        return false;
+    if (!is_sorted(c->learners, c->learners_count) || !is_sorted(c->learners_next, c->learners_next_count))
+        return false;
+    if (c->voters_count == 0 || c->learners_count + c->learners_next_count > RAFT_MEMBERS_MAX)
         return false;
 
     if (!is_disjoint(c->learners, c->learners_count, c->voters, c->voters_count) ||
         !is_disjoint(c->learners, c->learners_count, c->voters_old, c->voters_old_count) ||
-        !is_disjoint(c->learners_next, c->learners_next_count, c->voters, c->voters_count) ||
-        c->learners_count + c->learners_next_count > RAFT_MEMBERS_MAX)
+        !is_disjoint(c->learners_next, c->learners_next_count, c->voters, c->voters_count))
         return false;
 
     /* Only an old voter can be waiting to become a learner. */
@@ -233,7 +234,8 @@ static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count,
         if (next[i].peer == id)
             return;
 
-    struct progress *p = member_peer(raft, id), *to = &next[(*count)++];
+    struct progress *to = &next[(*count)++];
+    struct progress *p = member_peer(raft, id);
     if (p != NULL) {
         *to = *p;
         p->inflights = NULL; /* the copy owns the array now */
@@ -261,7 +263,7 @@ void member_rebuild_peers(struct raft *raft)
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
-    raft->peers = alloc_resize(next, count == 0 ? 1 : count, sizeof(*next));
+    raft->peers = alloc_resize(next, MAX(count, 1), sizeof(*next)); /* never NULL on a leader */
     raft->peers_count = count;
     raft->replicate_wanted = true;
 

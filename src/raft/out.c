@@ -38,7 +38,7 @@ uint64_t out_ticket_of(const struct raft *raft, raft_index index)
     uint64_t entries = log_ticket_of(&raft->log, index);
     if (entries == UINT64_MAX)
         entries = raft->seq + 1; /* no ticket covers the entry yet, so the next update writes it */
-    return entries > hard ? entries : hard;
+    return MAX(entries, hard);
 }
 
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
@@ -60,8 +60,14 @@ struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
 
 uint16_t out_unfit_flags(const struct raft *raft)
 {
-    return (uint16_t)((raft->amnesia ? RAFT_AMNESIA : 0) | (raft->quarantined ? RAFT_DAMAGED : 0) |
-                      (raft->may_lead == RAFT_LEAD_YES ? 0 : RAFT_UNABLE));
+    uint16_t flags = 0;
+    if (raft->amnesia)
+        flags |= RAFT_AMNESIA;
+    if (raft->quarantined)
+        flags |= RAFT_DAMAGED;
+    if (raft->may_lead != RAFT_LEAD_YES)
+        flags |= RAFT_UNABLE;
+    return flags;
 }
 
 struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft_packet *request)
@@ -96,6 +102,7 @@ void out_truncate(struct raft *raft, raft_index from)
         return;
     }
 
+    /* Otherwise an earlier update has listed the entry at `from`, unless it is the first one in the outbox. */
     bool is_listed = out->entries_count == 0 || out->entries[0].pos.index > from;
     out->entries_count = 0;
     if (is_listed && (out->truncate_from == 0 || from < out->truncate_from))
@@ -161,9 +168,9 @@ static raft_index apply_limit(const struct raft *raft)
         return raft->handed;
 
     /* Limit the bytes that the driver is applying. If it is applying nothing, it gets one entry of any size. */
-    uint64_t held = log_bytes(&raft->log, raft->applied, raft->handed);
-    uint64_t first = log_bytes(&raft->log, raft->handed, raft->handed + 1);
-    if (raft->handed > raft->applied && held + first > raft->options.apply_max_bytes)
+    uint64_t applying = log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t next_entry = log_bytes(&raft->log, raft->handed, raft->handed + 1);
+    if (raft->handed > raft->applied && applying + next_entry > raft->options.apply_max_bytes)
         return raft->handed;
     return limit;
 }
@@ -177,19 +184,23 @@ static void take_apply(struct raft *raft, struct raft_update *update)
     if (limit == raft->handed)
         return;
 
-    uint64_t held = log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t applying = log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t max = raft->options.apply_max_bytes;
-    update->apply_to = log_fit(&raft->log, raft->handed + 1, limit, held < max ? max - held : 0);
+    uint64_t room = applying < max ? max - applying : 0;
+    update->apply_to = log_fit(&raft->log, raft->handed + 1, limit, room);
     raft->handed = update->apply_to;
 }
 
 bool raft_has_update(const struct raft *raft)
 {
     const struct outbox *out = &raft->out[raft->filling];
-    return out->packets_count > 0 || out->entries_count > 0 || raft->hard_dirty || raft->replicate_wanted ||
-           out->reads_count > 0 || out->installs_count > 0 || raft->installs_due || out->truncate_from != 0 ||
-           out->install_in || out->installed || raft->role_changed || raft->leader_changed || raft->config_changed ||
-           apply_limit(raft) != raft->handed;
+    bool has_packets = out->packets_count > 0 || raft->replicate_wanted;
+    bool has_writes = out->entries_count > 0 || out->truncate_from != 0 || raft->hard_dirty;
+    bool has_installs = out->installs_count > 0 || raft->installs_due || out->install_in || out->installed;
+    bool has_changes = raft->role_changed || raft->leader_changed || raft->config_changed;
+    if (has_packets || has_writes || has_installs || has_changes || out->reads_count > 0)
+        return true;
+    return apply_limit(raft) != raft->handed;
 }
 
 /* Gives the update a ticket if there is something to write. */
@@ -217,15 +228,20 @@ static void take_ticket(struct raft *raft, const struct outbox *out, struct raft
 /* Sets the update's flags for the changes since the last update. */
 static void take_flags(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
-    update->flags |= raft->role_changed ? RAFT_UPDATE_ROLE : 0;
-    update->flags |= raft->leader_changed ? RAFT_UPDATE_LEADER : 0;
-    update->flags |= raft->config_changed ? RAFT_UPDATE_CONFIG : 0;
-    update->flags |= out->installed ? RAFT_UPDATE_INSTALLED : 0;
-    if (out->install_in || out->installed)
-        update->install_in = out->install;
+    if (raft->role_changed)
+        update->flags |= RAFT_UPDATE_ROLE;
+    if (raft->leader_changed)
+        update->flags |= RAFT_UPDATE_LEADER;
+    if (raft->config_changed)
+        update->flags |= RAFT_UPDATE_CONFIG;
+    raft->role_changed = raft->leader_changed = raft->config_changed = false;
+
+    if (out->installed)
+        update->flags |= RAFT_UPDATE_INSTALLED;
     if (out->install_in)
         update->flags |= RAFT_UPDATE_INSTALL_IN;
-    raft->role_changed = raft->leader_changed = raft->config_changed = false;
+    if (out->install_in || out->installed)
+        update->install_in = out->install;
 }
 
 /* Returns the log position for the promise file, which records what this node has acknowledged. Normally that is the

@@ -110,9 +110,11 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
 
     /* Continue after the hint, but go back by at least one entry, and never to entries that the peer has
      * acknowledged. */
-    raft_index next = (hint < at ? hint : at - (at > 0)) + 1, before = p->next;
-    p->next = next > p->match ? next : p->match + 1;
-    p->probe_sent = p->next == before; /* if `next` has not moved, probe again only after a heartbeat reply */
+    raft_index old_next = p->next;
+    raft_index before_refused = at > 0 ? at - 1 : 0;
+    raft_index next = MIN(hint, before_refused) + 1;
+    p->next = MAX(next, p->match + 1);
+    p->probe_sent = p->next == old_next; /* if `next` has not moved, probe again only after a heartbeat reply */
     p->unfilled = false;
     return true;
 }
@@ -175,8 +177,9 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
 
         /* The driver has sent fewer entries than planned, so the rest must be sent again. */
         if (is_short) {
-            drop_window_from(p, count == 0 ? i : i + 1);
-            p->next = last + 1 > p->match ? last + 1 : p->match + 1;
+            uint32_t kept = count == 0 ? i : i + 1; /* an APPEND without entries is not in flight either */
+            drop_window_from(p, kept);
+            p->next = MAX(last, p->match) + 1;
         }
         return;
     }
@@ -188,7 +191,7 @@ void progress_round(struct progress *p, raft_index last, uint64_t tick)
         return;
 
     uint64_t ticks = tick - p->round_tick;
-    p->round_ticks = ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX - 1;
+    p->round_ticks = (uint32_t)MIN(ticks, UINT32_MAX - 1); /* UINT32_MAX means that nothing was measured */
     p->round_end = last;
     p->round_tick = tick;
 }

@@ -47,9 +47,8 @@ static void boot_configs(struct raft *raft, const struct raft_boot *boot)
 static void boot_promise(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = log_last(&raft->log), promised = boot->promised_last;
-    bool term_behind =
-        boot->promised_term > raft->term ||
-        (boot->promised_term == raft->term && boot->promised_vote != 0 && raft->vote != boot->promised_vote);
+    bool vote_differs = boot->promised_vote != 0 && raft->vote != boot->promised_vote;
+    bool term_behind = boot->promised_term > raft->term || (boot->promised_term == raft->term && vote_differs);
     bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
     if (!(term_behind || log_behind || boot->suspect_log))
         return;
@@ -88,7 +87,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->handed = raft->applied;
     /* The entries up to log.floor (those compacted or applied) are committed, even if the stored commit index is
      * lower (R8). */
-    raft->commit = boot->commit < boot->last ? boot->commit : boot->last;
+    raft->commit = MIN(boot->commit, boot->last);
     if (raft->commit < raft->log.floor)
         raft->commit = raft->log.floor;
     raft->verified = raft->commit;
@@ -222,14 +221,14 @@ void raft_compacted(struct raft *raft, raft_index to)
 }
 
 /* ---- packets --------------------------------------------------------------------------------------------- */
-static bool is_reply(uint8_t kind)
+static bool is_reply(enum raft_packet_kind kind)
 {
     return kind == RAFT_PREVOTE_REPLY || kind == RAFT_VOTE_REPLY || kind == RAFT_APPEND_REPLY ||
            kind == RAFT_HEARTBEAT_REPLY || kind == RAFT_INSTALL_REPLY || kind == RAFT_READ_REPLY;
 }
 
 /* Whether only a leader sends packets of this kind. */
-static bool is_of_leader(uint8_t kind)
+static bool is_of_leader(enum raft_packet_kind kind)
 {
     return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL || kind == RAFT_TAKE_OVER;
 }
@@ -239,8 +238,9 @@ static bool is_of_leader(uint8_t kind)
  * node's configuration yet. recv_read_reply accepts it only if it matches a pending read. */
 static bool is_foreign(const struct raft *raft, const struct raft_packet *packet)
 {
-    if (packet->slot != raft->options.slot || packet->to != raft->self || packet->from == 0 ||
-        packet->from == raft->self)
+    if (packet->slot != raft->options.slot || packet->to != raft->self)
+        return true;
+    if (packet->from == 0 || packet->from == raft->self)
         return true;
 
     if (!is_reply(packet->kind))
@@ -262,7 +262,9 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
 
     /* Only the kinds in the table get a refusal. A node in amnesia does not answer vote requests at all (R19). */
     uint8_t kind = replies[packet->kind];
-    if (kind == 0 || (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
+    if (kind == 0)
+        return ERR_IGNORED;
+    if (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE))
         return ERR_IGNORED;
 
     struct raft_packet *reply = out_reply(raft, kind, packet);
@@ -293,8 +295,8 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
         return true;
 
     /* The packet has a higher term, so this node becomes a follower (thesis 3.3). */
-    bool leads = is_of_leader(packet->kind) && packet->kind != RAFT_TAKE_OVER;
-    state_become_follower(raft, packet->term, leads ? packet->from : 0);
+    bool sender_leads = is_of_leader(packet->kind) && packet->kind != RAFT_TAKE_OVER;
+    state_become_follower(raft, packet->term, sender_leads ? packet->from : 0);
     return true;
 }
 
@@ -342,10 +344,11 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
     if (!adopt_term(raft, packet))
         return ERR_IGNORED;
 
-    bool leads = is_of_leader(packet->kind);
-    if (leads && packet->term == raft->term &&
-        (raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from)))
-        return ERR_IGNORED; /* a second leader in the same term: impossible without a fault */
+    /* A term has at most one leader (thesis 3.4), so a packet of a second one is impossible without a fault. */
+    bool sender_leads = is_of_leader(packet->kind) && packet->term == raft->term;
+    bool another_leads = raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from);
+    if (sender_leads && another_leads)
+        return ERR_IGNORED;
 
     return dispatch(raft, packet);
 }

@@ -154,20 +154,31 @@ static uint64_t is_in_pair(const void *arg, node_id voter)
 static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *request)
 {
     const struct progress *p = member_peer(raft, request->from);
-    return p != NULL && p->boot == request->from_boot && !p->amnesia && !p->forgot &&
-           quorum_index(member_config(raft), is_in_pair, request) > 0;
+    if (p == NULL || p->boot != request->from_boot)
+        return false; /* the flags of this peer may be from before a restart */
+    if (p->amnesia || p->forgot)
+        return false;
+    return quorum_index(member_config(raft), is_in_pair, request) > 0;
 }
 
 enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 {
     struct read_wait wait = {packet->from, packet->from_boot, packet->number};
-    if (raft->role == RAFT_LEADER && replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
+    if (raft->role != RAFT_LEADER) {
+        answer(raft, &wait, 0, ERR_NO_LEADER);
+        return OK;
+    }
+
+    if (replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
         answer(raft, &wait, raft->commit, OK);
         /* Send the commit index now: the follower serves the read only after it has applied this index. */
         raft->sends_commit = raft->replicate_wanted = true;
-    } else if (raft->role != RAFT_LEADER || gather(raft, wait) != OK) {
-        answer(raft, &wait, 0, ERR_NO_LEADER);
+        return OK;
     }
+
+    /* The read must wait for a round of heartbeats. It is refused if too many reads are waiting. */
+    if (gather(raft, wait) != OK)
+        answer(raft, &wait, 0, ERR_NO_LEADER);
     return OK;
 }
 
@@ -178,8 +189,10 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
         if (reads->forwards[i].number != packet->number)
             continue;
 
-        bool refused = packet->flags & RAFT_REFUSED;
-        out_read(raft, reads->forwards[i].tag, refused ? 0 : packet->commit, refused ? ERR_NO_LEADER : OK);
+        if (packet->flags & RAFT_REFUSED)
+            out_read(raft, reads->forwards[i].tag, 0, ERR_NO_LEADER);
+        else
+            out_read(raft, reads->forwards[i].tag, packet->commit, OK);
 
         reads->forwards_count--;
         memmove(reads->forwards + i, reads->forwards + i + 1, (reads->forwards_count - i) * sizeof(*reads->forwards));

@@ -16,7 +16,9 @@ static bool has_valid_entries(const struct raft_packet *packet)
     raft_term term = packet->pos.term;
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
-        if (entry->pos.index != packet->pos.index + 1 + i || entry->pos.term < term || entry->pos.term > packet->term)
+        if (entry->pos.index != packet->pos.index + 1 + i)
+            return false;
+        if (entry->pos.term < term || entry->pos.term > packet->term)
             return false;
         if (entry->kind < RAFT_ENTRY_EMPTY || entry->kind > RAFT_ENTRY_CONFIG)
             return false;
@@ -31,9 +33,9 @@ static bool has_valid_entries(const struct raft_packet *packet)
  * an install until the node has applied its own log (install.c). */
 static raft_index applying_to(const struct raft *raft)
 {
-    raft_index last = raft->commit < raft->log.durable ? raft->commit : raft->log.durable;
-    bool is_able = !raft->installing && !raft->suspect && !raft->quarantined;
-    return is_able && last > raft->applied ? last : 0;
+    raft_index last = MIN(raft->commit, raft->log.durable);
+    bool can_apply = !raft->installing && !raft->suspect && !raft->quarantined;
+    return can_apply && last > raft->applied ? last : 0;
 }
 
 /* Acknowledges the log up to index. The reply is sent once those entries are durable. */
@@ -142,6 +144,16 @@ static bool is_install_unwritten(const struct raft *raft)
     return raft->out[raft->filling].installed;
 }
 
+/* Whether the log has an entry with the index and the term of pos. The base of the log counts as an entry. */
+static bool has_entry(const struct raft_log *log, struct raft_pos pos)
+{
+    if (pos.index > log->last)
+        return false;
+    if (pos.term == 0) /* only the position before the first entry has no term */
+        return pos.index == 0;
+    return log_term(log, pos.index) == pos.term;
+}
+
 enum err recv_append(struct raft *raft, const struct raft_packet *packet)
 {
     if (!has_valid_entries(packet) || is_install_unwritten(raft))
@@ -165,8 +177,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     }
     /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). If it
      * has, the two logs are equal up to that entry (thesis 3.5). */
-    if ((before > raft->log.last || packet->pos.term == 0 ? before != 0
-                                                          : log_term(&raft->log, before) != packet->pos.term)) {
+    if (!has_entry(&raft->log, packet->pos)) {
         refuse(raft, packet, log_find_hint(&raft->log, before, packet->pos.term));
         return OK;
     }
@@ -234,9 +245,8 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
     if (p->amnesia)
         p->forgot = false; /* the peer now knows that it has lost entries */
 
-    p->marker = packet->flags & RAFT_INSTALLING ? packet->install.session : 0;
-
     if (!(packet->flags & RAFT_INSTALLING)) {
+        p->marker = 0;
         if (packet->kind != RAFT_HEARTBEAT_REPLY)
             return;
         p->accepted = false; /* the peer is not installing: repeat a pending offer, since a reply may be lost */
@@ -249,8 +259,9 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
 
     /* A late reply can still report the install that has just succeeded. Without a session, the flag asks for a full
      * install. */
-    bool is_old = p->marker != 0 && p->marker == p->settled;
-    if (!p->offered && !p->needs_install && !is_old)
+    p->marker = packet->install.session;
+    bool is_settled = p->marker != 0 && p->marker == p->settled;
+    if (!p->offered && !p->needs_install && !is_settled)
         replicate_need_install(raft, p, p->marker == 0);
 }
 
@@ -273,9 +284,10 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
         p->applied = packet->applied;
     p->is_applying = packet->commit > packet->applied;
 
-    bool was_unfit = p->amnesia || p->forgot;
+    bool had_lost_entries = p->amnesia || p->forgot;
     hear_flags(raft, p, packet);
-    if (!was_unfit || p->amnesia || p->forgot)
+    bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
+    if (!has_recovered)
         return p;
     replicate_advance_commit(raft);         /* the peer's acknowledged entries count again */
     return member_peer(raft, packet->from); /* the commit may have reallocated raft->peers */
@@ -285,10 +297,10 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
  * entries, and maybe votes, and no longer counts towards a majority (R19). */
 static void hear_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    bool lost = p->state == RAFT_PROBE && packet->pos.index == p->next - 1 && packet->pos.index <= p->match &&
-                p->match > 0 && p->boot > p->match_boot;
-
-    if (lost) {
+    bool answers_probe = p->state == RAFT_PROBE && packet->pos.index == p->next - 1;
+    bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
+    bool has_restarted = p->boot > p->match_boot;
+    if (answers_probe && was_acknowledged && has_restarted) {
         p->forgot = !p->amnesia;
         p->forgot_to = p->match;
         p->match = 0;
@@ -312,14 +324,14 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
 
     /* A probe has succeeded if the peer acknowledges at least `match`. An install is unnecessary if the peer turns
      * out to have all entries up to the base. */
-    bool meets = p->state == RAFT_PROBE && (moved || index == p->match);
-    bool caught_up = (p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL) && moved && !p->ordered &&
-                     p->match >= raft->log.base.index;
+    bool probe_succeeded = p->state == RAFT_PROBE && (moved || index == p->match);
+    bool awaits_install = p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL;
+    bool caught_up = awaits_install && moved && !p->ordered && p->match >= raft->log.base.index;
     if (caught_up) {
         p->offered = p->accepted = p->needs_install = false;
         p->failures = 0;
     }
-    if (meets || caught_up)
+    if (probe_succeeded || caught_up)
         progress_replicate(p);
     raft->replicate_wanted = true;
     progress_round(p, raft->log.last, raft->tick);
@@ -397,7 +409,8 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
 
     /* The reply also counts for the round of heartbeats that confirms reads (read.c), unless the peer has lost
      * entries (R19). */
-    if (packet->number > p->read_number && packet->number <= raft->reads.number && !(p->amnesia || p->forgot)) {
+    bool is_new_round = packet->number > p->read_number && packet->number <= raft->reads.number;
+    if (is_new_round && !(p->amnesia || p->forgot)) {
         p->read_number = packet->number;
         read_advance(raft);
     }

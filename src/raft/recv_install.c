@@ -62,9 +62,11 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
     /* A delta changes the existing rows, so they must be intact, and must have reached the delta's base. */
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)
         return false;
+    if (!raft->installing)
+        return true;
 
     /* A delta can replace an unfinished delta, unless the rows may already be newer than its target. */
-    return !raft->installing || (raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index);
+    return raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index;
 }
 
 /* Begins or resumes the offered install. The reply is sent once the install marker is durable. */
@@ -88,10 +90,15 @@ static void accept(struct raft *raft, const struct raft_packet *packet)
 static bool is_valid_offer(const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
-    return (offer->kind == RAFT_DELTA || offer->kind == RAFT_FULL) && offer->session != 0 && offer->target.index > 0 &&
-           offer->target.term > 0 && offer->target.term <= packet->term &&
-           (offer->kind == RAFT_FULL || offer->base <= offer->target.index) &&
-           offer->config_pos.index <= offer->target.index && member_is_valid(&offer->config);
+    if (offer->kind != RAFT_DELTA && offer->kind != RAFT_FULL)
+        return false;
+    if (offer->session == 0)
+        return false;
+    if (offer->target.index == 0 || offer->target.term == 0 || offer->target.term > packet->term)
+        return false;
+    if (offer->kind == RAFT_DELTA && offer->base > offer->target.index)
+        return false;
+    return offer->config_pos.index <= offer->target.index && member_is_valid(&offer->config);
 }
 
 /* Handles an offer of an install. Repeats the reply if that install is running, and acknowledges the target if the
@@ -118,10 +125,11 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
-    /* A log that has the target needs no install, unless this replica is damaged or the leader has ordered one. */
+    /* A log that has the target needs no install, unless one is unfinished or ordered, or the replica is damaged. */
     bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
-    bool is_wanted = raft->suspect || raft->quarantined || (packet->flags & RAFT_ORDERED && !is_late);
-    if (!raft->installing && !is_wanted && has_target(raft, offer->target)) {
+    bool is_ordered = (packet->flags & RAFT_ORDERED) && !is_late;
+    bool needs_rows = raft->installing || raft->suspect || raft->quarantined || is_ordered;
+    if (!needs_rows && has_target(raft, offer->target)) {
         ack_target(raft, packet);
         return OK;
     }
@@ -203,8 +211,11 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
     if (packet->flags & RAFT_REFUSED) {
         /* After a failed delta, require a full install. The exception is a peer that has restarted with an applied
          * index below the delta's base: a delta from that lower index can still succeed. */
-        p->ordered |= p->install.kind == RAFT_DELTA && p->install.base <= p->applied;
+        if (p->install.kind == RAFT_DELTA && p->install.base <= p->applied)
+            p->ordered = true;
         install_fail(raft, p);
+
+        /* The peer may know a higher commit index than this leader; see refuse. */
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }

@@ -65,8 +65,9 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 
     /* Vote for at most one candidate in a term (thesis 3.4), and only if its log is at least as up-to-date as this
      * one (thesis 3.6.1). */
-    bool free = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
-    bool yes = (free || raft->vote == packet->from) && raft->role != RAFT_LEADER && is_recent(raft, packet->pos);
+    bool is_undecided = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
+    bool may_vote = is_undecided || raft->vote == packet->from;
+    bool yes = may_vote && raft->role != RAFT_LEADER && is_recent(raft, packet->pos);
     if (yes) {
         if (raft->vote != packet->from)
             state_set_vote(raft, packet->from);
@@ -82,7 +83,8 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
 {
     bool pre = packet->kind == RAFT_PREVOTE_REPLY;
-    if (raft->role != (pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE))
+    enum raft_role asking_role = pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE;
+    if (raft->role != asking_role)
         return ERR_IGNORED;
     if (packet->number != raft->campaign)
         return ERR_IGNORED;

@@ -134,7 +134,7 @@ static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t 
 static uint32_t budget_of(const struct raft *raft, const struct progress *p)
 {
     uint64_t left = raft->options.inflight_max_bytes - p->inflight_bytes;
-    return left < raft->options.append_max_bytes ? (uint32_t)left : raft->options.append_max_bytes;
+    return (uint32_t)MIN(left, raft->options.append_max_bytes);
 }
 
 /* Sends one APPEND to find out where the peer's log matches, unless such a probe is unanswered. */
@@ -243,7 +243,8 @@ void replicate_heartbeats(struct raft *raft)
         packet->tick = raft->tick;
         packet->echo = p->peer_tick;
         packet->commit = raft->commit;
-        packet->flags |= is_confirmed ? 0 : RAFT_UNCONFIRMED;
+        if (!is_confirmed)
+            packet->flags |= RAFT_UNCONFIRMED;
         add_forgot_flag(packet, p, raft->term);
     }
 }
@@ -257,7 +258,8 @@ static void replicate_installs(struct raft *raft)
     raft->installs_elapsed = 0;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
-        raft->installs_due |= p->needs_install && !p->offered;
+        if (p->needs_install && !p->offered)
+            raft->installs_due = true;
         if (p->offered && !p->accepted)
             install_send(raft, p); /* the offer may have been lost */
     }
@@ -288,8 +290,8 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
     }
     /* The limit does not apply while nothing is uncommitted. Otherwise a proposal larger than the limit could never
      * succeed. */
-    uint64_t held = log_bytes(&raft->log, raft->commit, raft->log.last);
-    if (bytes > 0 && held > 0 && held + bytes > raft->options.uncommitted_max_bytes)
+    uint64_t uncommitted = log_bytes(&raft->log, raft->commit, raft->log.last);
+    if (bytes > 0 && uncommitted > 0 && uncommitted + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
 
     replicate_append(raft, entries, count);
@@ -303,9 +305,12 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
     if (p == NULL)
         return;
 
-    bool waited = p->unfilled;
+    bool was_paused = p->unfilled;
     progress_filled(p, last, count, bytes);
-    if ((waited || p->next <= raft->log.last) && !progress_window_full(p, &raft->options))
+
+    /* The real size may have made room in the window, or have left entries that must still be sent. */
+    bool has_more = was_paused || p->next <= raft->log.last;
+    if (has_more && !progress_window_full(p, &raft->options))
         raft->replicate_wanted = true;
 }
 

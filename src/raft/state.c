@@ -95,10 +95,11 @@ void state_become_candidate(struct raft *raft, bool pre)
     raft->ballots_count = 0;
     raft->campaign++;
 
-    if (!pre)
+    /* A pre-vote changes neither the term nor the vote (R7, thesis 9.6). */
+    if (!pre) {
         set_term(raft, raft->term + 1);
-    if (!pre)
         state_set_vote(raft, raft->self);
+    }
 
     set_role(raft, pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE);
     state_reset_timer(raft);
@@ -159,8 +160,12 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
 {
     /* The heartbeat echoes a tick of this node, so the leader sent it after that tick. Once the heartbeat's commit
      * index is applied, this replica has everything that was committed at that tick. */
-    uint64_t tick = heartbeat->to_boot == raft->options.boot ? heartbeat->echo : 0;
-    if (heartbeat->flags & RAFT_UNCONFIRMED || tick <= raft->current_tick || tick > raft->tick)
+    uint64_t tick = heartbeat->echo;
+    if (heartbeat->to_boot != raft->options.boot)
+        return; /* the tick is from before a restart of this node */
+    if (heartbeat->flags & RAFT_UNCONFIRMED)
+        return;
+    if (tick <= raft->current_tick || tick > raft->tick)
         return;
 
     /* Wait for only one index at a time. If each heartbeat replaced it, a replica that lags a little would never
@@ -199,12 +204,12 @@ void state_check_amnesia(struct raft *raft)
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;
 
-    if (log_term(&raft->log, raft->commit) != raft->term)
+    if (log_term(&raft->log, raft->commit) != raft->term || raft->log.durable < raft->commit)
         return;
 
     /* The lost entries must be durable again, and must come from the leader's log. */
-    if (raft->log.durable < raft->commit || raft->log.durable < raft->promised.index ||
-        raft->verified < raft->promised.index)
+    if (raft->log.durable < raft->promised.index || raft->verified < raft->promised.index)
         return;
+
     raft->amnesia = false;
 }

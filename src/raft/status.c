@@ -23,10 +23,13 @@ raft_term raft_term_at(const struct raft *raft, raft_index index)
 static int has_space(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
-    const struct progress *p = voter == raft->self ? NULL : member_peer(raft, voter);
-    if (voter != raft->self && (p == NULL || !p->has_reported_disk))
-        return 1; /* a peer has enough space until it reports otherwise */
-    uint32_t free_mb = p == NULL ? raft->disk_free_mb : p->disk_free_mb;
+    uint32_t free_mb = raft->disk_free_mb;
+    if (voter != raft->self) {
+        const struct progress *p = member_peer(raft, voter);
+        if (p == NULL || !p->has_reported_disk)
+            return 1; /* a peer has enough space until it reports otherwise */
+        free_mb = p->disk_free_mb;
+    }
     return free_mb < raft->options.disk_low_mb ? -1 : 1;
 }
 
@@ -57,7 +60,10 @@ static bool is_active(const struct raft *raft, const struct progress *p)
 raft_index raft_shared(const struct raft *raft)
 {
     raft_index ret = raft->log.last;
-    for (uint32_t i = 0; i < raft->peers_count && raft->role == RAFT_LEADER; i++) {
+    if (raft->role != RAFT_LEADER)
+        return ret;
+
+    for (uint32_t i = 0; i < raft->peers_count; i++) {
         const struct progress *p = &raft->peers[i];
         if (is_active(raft, p) && p->match < ret)
             ret = p->match;
@@ -79,7 +85,7 @@ static void fill_peer(const struct raft *raft, const struct progress *p, struct 
                                          .applied = p->applied,
                                          .inflight_packets = p->inflight_count,
                                          .inflight_bytes = p->inflight_bytes,
-                                         .silent_ticks = silent < UINT32_MAX ? (uint32_t)silent : UINT32_MAX,
+                                         .silent_ticks = (uint32_t)MIN(silent, UINT32_MAX),
                                          .has_reported_disk = p->has_reported_disk,
                                          .disk_free_mb = p->disk_free_mb,
                                          .round_ticks = p->round_ticks,

@@ -41,9 +41,11 @@ static node_id find_heir(const struct raft *raft, raft_index min_match)
     const struct progress *best = NULL;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         const struct progress *p = &raft->peers[i];
-        bool fit = transfer_may_lead(p) && p->state == RAFT_REPLICATE && p->match >= min_match &&
-                   raft->tick - p->heard_tick < raft->options.election_ticks;
-        if (fit && (best == NULL || p->match > best->match))
+        bool is_active = raft->tick - p->heard_tick < raft->options.election_ticks;
+        bool keeps_up = p->state == RAFT_REPLICATE && p->match >= min_match;
+        if (!transfer_may_lead(p) || !is_active || !keeps_up)
+            continue;
+        if (best == NULL || p->match > best->match)
             best = p;
     }
     return best == NULL ? 0 : best->peer;
@@ -122,9 +124,10 @@ void transfer_leave_to(struct raft *raft, node_id heir)
 /* Gives up the leadership or the campaign if this node may no longer lead. */
 static void leave_when_unfit(struct raft *raft)
 {
+    bool is_candidate = raft->role == RAFT_CANDIDATE_PRE || raft->role == RAFT_CANDIDATE;
     if (raft->role == RAFT_LEADER && (raft->may_lead == RAFT_LEAD_NO || raft->quarantined))
         transfer_leave(raft);
-    else if (raft->role != RAFT_LEADER && raft->role != RAFT_FOLLOWER && !election_is_fit(raft))
+    else if (is_candidate && !election_is_fit(raft))
         state_become_follower(raft, raft->term, 0);
 }
 
