@@ -24,6 +24,7 @@ struct log_file {
     int fd;
 };
 
+/* Returns the path of the file with this number. The caller frees it. */
 static char *path_of(const struct log_files *files, uint32_t number)
 {
     struct buf buf = BUF_INIT;
@@ -37,13 +38,18 @@ static enum err dir_list(struct log_files *files, struct buf *ret, struct why *w
 {
     struct file_names names = {0};
     enum err err = file_list(CONTAINER_OF(files, struct log_dir, files)->path, &names, why);
+
+    /* Skip other files. sscanf sets `end` only if the suffix matches too. */
     for (size_t i = 0; i < names.count; i++) {
         uint32_t number = 0;
         int end = 0;
         if (sscanf(names.items[i], "%9u.log%n", &number, &end) == 1 && end > 0 && names.items[i][end] == '\0')
             buf_append(ret, &number, sizeof(number));
     }
+
     file_names_done(&names);
+
+    /* A missing directory is an empty log. */
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -67,12 +73,14 @@ static enum err dir_open(struct log_files *files, uint32_t number, bool creates,
     *ret_bytes = 0;
     if (err == OK && !creates)
         err = file_size(path, ret_bytes, why);
+
     if (err == OK) {
         *ret = alloc(sizeof(**ret));
         (*ret)->fd = fd;
     } else if (fd >= 0) {
         (void)close(fd);
     }
+
     free(path);
     return err;
 }

@@ -13,6 +13,7 @@
 
 enum { ALIGN = 8 };
 
+/* The state of reading one segment. */
 struct load {
     struct raftlog *log;
     uint32_t generation;
@@ -61,9 +62,14 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     size_t end = load->at;
     uint32_t all = 0;
     bool is_seal = false;
+
+    /* A write begins with a START record that names the checksum of the record before it. Otherwise it is left over
+     * from a write that was lost in a crash. */
     if (!parse_at(load, end, &record) || record.kind != RECORD_START ||
         (!load->is_any_chain && chain_of(&record) != load->chain))
         return false;
+
+    /* Apply nothing until the whole write has been verified, because it is atomic. */
     while (record.kind != RECORD_END) {
         all = record_sum(all, record.crc);
         end += record.size;
@@ -73,6 +79,7 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     }
     if (sum_of(&record) != all)
         return false; /* some records are left over from an earlier, lost write at this place */
+
     end += record.kind == RECORD_END ? record.size : 0;
     raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, end - load->at),
                   place_of(load->generation, load->at));
@@ -92,6 +99,8 @@ static size_t find_durable(const struct load *load)
     for (size_t at = load->at; at < load->bytes.len; at += ALIGN) {
         if (!parse_at(load, at, &record) || record.kind != RECORD_START)
             continue;
+
+        /* Only a place in this segment counts, and a write cannot know of a sync beyond its own start. */
         uint64_t durable = durable_of(&record);
         if (durable >> 32 == load->generation && (uint32_t)durable > ret && (uint32_t)durable <= at)
             ret = (uint32_t)durable;
@@ -106,12 +115,14 @@ static bool salvage(struct load *load, size_t to)
     struct record record = {0};
     load->log->damaged_to = place_of(load->generation, load->at);
     load->is_any_chain = true;
+
     while (load->at < to) {
         if (!parse_at(load, load->at, &record)) {
             load->at += ALIGN;
             load->log->damaged_to = place_of(load->generation, load->at);
             continue;
         }
+
         raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, record.size),
                       place_of(load->generation, load->at));
         load->at += record.size;
@@ -129,9 +140,13 @@ static bool load_records(struct load *load, bool is_last)
     while (!is_sealed) {
         if (take_write(load, &is_sealed))
             continue;
+
+        /* A write is unreadable. Every segment but the last was synced completely, so there this is damage. In the
+         * last segment it is the end of the log, unless a later write shows that it had been synced. */
         size_t to = is_last ? find_durable(load) : load->bytes.len;
         if (to <= load->at)
             return false;
+
         is_sealed = salvage(load, to);
         if (!is_last)
             return is_sealed;
@@ -145,8 +160,10 @@ static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *b
     const struct segment *segment = &log->segments[number];
     bool is_last = number + 1 == log->segments_count;
     size_t len = (size_t)segment->bytes;
+
     buf_clear(buf);
     enum err err = log->files->ops->read(segment->file, buf_extend(buf, len), len, 0, why);
+
     if (err == OK) {
         struct load load = {.log = log,
                             .generation = segment->generation,
@@ -156,7 +173,7 @@ static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *b
         log->is_sealed = load_records(&load, is_last);
         log->end = (uint32_t)load.at;
         log->chain = load.chain;
-        /* the segment counts as not synced: it may be only in the page cache */
+        /* The segment counts as not synced, because it may be only in the page cache. */
         log->durable = place_of(segment->generation, 0);
     }
     return err;
@@ -185,6 +202,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     enum err err = log->files->ops->open(log->files, number, false, &segment.file, &segment.bytes, why);
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
+
     uint32_t version = record_get_version(head);
     if (err == OK && version > LOG_VERSION) /* fail, or the file would be deleted as damaged */
         err = why_set(why, ERR_WRONG_FORMAT,
@@ -195,6 +213,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
             log->files->ops->close(segment.file);
         return err;
     }
+
     bool is_damaged;
     segment.generation = record_get_segment(head, &segment.secret, &is_damaged);
     if (is_damaged) {
@@ -202,6 +221,8 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         drop(log, &segment);
         return OK;
     }
+
+    /* Files that are not in use have generation 0, and owner 0 means unknown. */
     uint32_t owner = record_get_owner(head);
     log->is_foreign |= segment.generation != 0 && owner != 0 && owner != log->owner;
     raftlog_add_segment(log, &segment);
@@ -251,6 +272,7 @@ static enum err drop_foreign(struct raftlog *log, struct why *why)
         if (slot->has_state || slot->base + slot->count > 0)
             return why_set(why, ERR_WRONG_IDENTITY,
                            "'log' has files of another data directory: put back the 'log' directory of this one");
+
     drop_first(log, log->segments_count);
     log->is_sealed = false;
     return OK;
@@ -264,6 +286,9 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     log->damaged_to = has_damaged ? UINT64_MAX : 0;
     if (err != OK || log->segments_count == 0)
         return err;
+
+    /* Count back from the newest segment. Files that are not in use have generation 0, so they are sorted to the
+     * front. */
     qsort(log->segments, log->segments_count, sizeof(*log->segments), by_generation);
     uint32_t first = log->segments_count - 1;
     while (first > 0 && log->segments[first - 1].generation != 0 &&
@@ -272,15 +297,20 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (log->segments[first].generation == 0)
         first++;
     drop_first(log, first);
+
+    /* Begin with the assumption that a file with a damaged header was older than the remaining segments. */
     if (has_damaged && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
+
     struct buf buf = BUF_INIT; /* shared by all segments, because page faults cost more than the reads */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)
         err = load_segment(log, i, &buf, why);
     buf_done(&buf);
+
     if (err == OK)
         drop_unbegun(log);
     if (has_damaged && log->is_sealed) /* the damaged file may have been the newest segment */
         log->damaged_to = UINT64_MAX;
+
     return err == OK && log->is_foreign ? drop_foreign(log, why) : err;
 }

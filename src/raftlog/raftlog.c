@@ -15,15 +15,15 @@
 #include "sys/failpoint.h"
 
 enum {
-    RENEWED_FILES_MAX = 16,
-    GAP_MAX = 1 << 20, /* more entries than a segment can have */
+    RENEWED_FILES_MAX = 16, /* see renew_step */
+    GAP_MAX = 1 << 20,      /* more entries than a segment can have */
     CUTS_MASK = INT32_MAX,
     PAGE_BYTES = 4096,
-    SHORT_WRITE_BLOCKS = 2,
+    SHORT_WRITE_BLOCKS = 2, /* for this and ZONE_BLOCKS, see write_zeros_ahead */
     ZONE_BLOCKS = 16,
-    SPARE_FILES = 4,
-    SEAL_BYTES = 80,
-    READ_BYTES = 1024,
+    SPARE_FILES = 4,     /* the number of segments that the log may waste before entries are moved */
+    SEAL_BYTES = 80,     /* the size of the write that seals a segment */
+    READ_BYTES = 1024,   /* the size of the first read of a record */
     CHUNK_BYTES = 16384, /* a move reads a segment in units of this size; see read_chunks */
     PLACES_MIN = 16
 };
@@ -40,6 +40,7 @@ static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
     return &slot->places[slot->first + (index - slot->base - 1)];
 }
 
+/* Returns the segment that contains a place. The pointer is valid until log->segments changes. */
 static struct segment *segment_of(const struct raftlog *log, uint64_t place)
 {
     uint32_t generation = (uint32_t)(place >> 32);
@@ -79,6 +80,7 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
 {
     if (slot->first + slot->count == slot->capacity)
         fit_places(slot);
+
     uint64_t *at = &slot->places[slot->first + slot->count++];
     *at = 0;
     set_place(log, at, place);
@@ -108,9 +110,10 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
  * entries would be added, or `last` is below the base, all entries are dropped, and the base becomes last - 1. */
 static void end_at(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
+    /* In these cases the record that set the base was lost, so the term of the base is unknown. */
     if (last < slot->base || (last > last_of(slot) && last - last_of(slot) > gap_max))
-        /* the record that set the base was lost, so the base's term is unknown */
         drop_all(log, slot, last == 0 ? 0 : last - 1, 0);
+
     drop_after(log, slot, last);
     while (last_of(slot) < last)
         append_place(log, slot, 0);
@@ -121,10 +124,13 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
 {
     if (index < slot->base)
         return;
+
     if (index >= last_of(slot))
         drop_all(log, slot, index, term);
     for (; slot->base < index; slot->base++, slot->first++, slot->count--)
         set_place(log, &slot->places[slot->first], 0);
+
+    /* Give back the memory if more than half of the array is unused. */
     if (slot->capacity / 2 > slot->count + PLACES_MIN)
         fit_places(slot);
     slot->base_term = term;
@@ -155,6 +161,7 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
 {
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     count_cuts(log, slot, reader_le32(&reader));
+
     uint64_t a = reader_le64(&reader), b = reader_le64(&reader);
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY:
@@ -207,6 +214,7 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
 /* Fills in the `cuts` field of each record of a batch, with which count_cuts detects a lost truncation. */
 static void put_cuts(struct raftlog *log, struct buf *records)
 {
+    /* Begin with the current values of each slot that the batch changes. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         struct slot_log *slot = slot_of(log, records->data + at);
         if (slot != NULL) {
@@ -214,16 +222,20 @@ static void put_cuts(struct raftlog *log, struct buf *records)
             slot->batch_last = last_of(slot);
         }
     }
+
+    /* Follow the records as they will be applied. An entry that replaces another one is a cut too. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         const uint8_t *head = records->data + at;
         struct slot_log *slot = slot_of(log, head);
         if (slot == NULL)
             continue;
+
         struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, 8));
         uint64_t index = reader_le64(&body);
         bool is_entry = head[RECORD_KIND_AT] == RECORD_ENTRY;
         bool is_cut = head[RECORD_KIND_AT] == RECORD_CUT || head[RECORD_KIND_AT] == RECORD_RESET ||
                       (is_entry && index <= slot->batch_last);
+
         buf_set_le32(records, at + RECORD_CUTS_AT, slot->batch_cuts << 1 | is_cut);
         slot->batch_cuts += is_cut;
         if (is_entry || is_cut)
@@ -254,6 +266,7 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
             return err;
         spare->number = log->next_number++;
     }
+
     if (spare->bytes < bytes)
         err = log->files->ops->extend(spare->file, bytes, why);
     if (err == OK && spare->bytes < bytes)
@@ -289,8 +302,10 @@ static enum err seal(struct raftlog *log, struct why *why)
     struct segment *last = last_segment(log);
     if (last == NULL)
         return OK;
+
     if (log->is_sealed) /* sealed by an earlier process, which may have ended before the sync */
         return log->files->ops->write(last->file, BYTES_NONE, log->end, true, why);
+
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
@@ -317,12 +332,15 @@ static enum err prepare_segment(struct raftlog *log, size_t more, struct why *wh
         record_put_bounds(&log->own, 0, &(struct raftlog_bounds){0});
     record_put_end(&log->own);
     put_cuts(log, &log->own.records);
+
+    /* Begin with the normal size. Double it until the write fits, or halve it while the disk lacks the space. */
     uint64_t bytes = next_bytes(log);
     uint64_t needed = SEGMENT_HEAD_BYTES + log->own.records.len + more + SEAL_BYTES;
     while (bytes < needed)
         bytes *= 2;
     while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
         bytes /= 2;
+
     enum err err = has_space(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
     if (err == ERR_DISK_FULL) /* fall back to the smallest segment that fits */
         err = extend_spare(log, (needed + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
@@ -335,10 +353,14 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
     struct segment *last = last_segment(log);
     struct buf start = BUF_INIT;
     uint32_t generation = last == NULL ? 1 : last->generation + 1;
+
+    /* Allocate the new file before the seal, so that a full disk leaves the log unchanged. */
     enum err err = prepare_segment(log, more, why);
     if (err == OK)
         err = seal(log, why);
     FAILPOINT("raftlog.sealed");
+
+    /* Write the header and the first records. The sync of a later write makes them durable. */
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
@@ -348,6 +370,8 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         buf_append_bytes(&start, buf_bytes(&log->own.records));
         err = log->files->ops->write(log->spare.file, buf_bytes(&start), 0, false, why);
     }
+
+    /* The spare file becomes the last segment. */
     if (err == OK) {
         log->end = (uint32_t)start.len;
         log->is_sealed = false;
@@ -358,6 +382,7 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         mutex_unlock(&log->lock);
         log->spare = (struct segment){0};
     }
+
     buf_done(&start);
     return err;
 }
@@ -392,9 +417,11 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     struct segment spare = log->spare;
     if (spare.file == NULL)
         return OK;
+
     log->spare = (struct segment){0};
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
+
     mutex_lock(&log->lock);
     log->spare_origin = 0;
     mutex_unlock(&log->lock);
@@ -440,8 +467,11 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     static const uint8_t zeros[PAGE_BYTES];
     const struct segment *last = last_segment(log);
     uint64_t block = log->files->block_bytes, zone = ZONE_BLOCKS * block, end = log->end + bytes;
+
+    /* A reused file needs no zeros, because its blocks have been written before. */
     if (last->origin != 0 || bytes > SHORT_WRITE_BLOCKS * block || end / zone == log->end / zone)
         return OK;
+
     assert(block <= sizeof(zeros));
     enum err err = OK;
     for (uint64_t at = (end / block + 1) * block; err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
@@ -456,6 +486,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (batch->count > 0)
         record_put_end(batch);
     size_t bytes = batch->records.len;
+
     enum err err = OK;
     if (!fits(log, bytes))
         err = begin_segment(log, bytes, why);
@@ -463,21 +494,27 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
         err = write_zeros_ahead(log, bytes, why);
     if (err != OK)
         return err;
+
     struct segment *last = last_segment(log);
     uint64_t place = place_of(last->generation, log->end);
     if (sync && bytes == 0 && place == log->durable)
         return OK;
+
     put_cuts(log, &batch->records);
     uint32_t chain = bytes == 0 ? log->chain : record_finish(batch, place, last->secret, log->durable, log->chain);
     FAILPOINT("raftlog.write");
     err = log->files->ops->write(last->file, buf_bytes(&batch->records), log->end, sync, why);
     if (err != OK)
         return err;
+
+    /* Change the index only after the write, so that a reader finds the records in the file. */
     log->chain = chain;
     log->end += (uint32_t)bytes;
     mutex_lock(&log->lock);
     raftlog_apply(log, buf_bytes(&batch->records), place);
     mutex_unlock(&log->lock);
+
+    /* A segment may be removed only when the records that have emptied it are durable. */
     if (sync)
         log->durable = place + bytes;
     if (sync)
@@ -507,14 +544,16 @@ void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch)
 }
 
 /* ---- entries that keep old files ------------------------------------------------------------ */
+/* Whether an entry of the slot's log is stored in the oldest segment. */
 static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot, uint64_t index)
 {
     return *place_at(slot, index) >> 32 == log->segments[0].generation;
 }
 
-/* The slot's last entry in the oldest segment; 0: none. */
+/* Returns the index of the slot's last entry in the oldest segment, or 0 if it has none there. */
 static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log *slot)
 {
+    /* Above unordered_to the places ascend, so a binary search finds the last one in the oldest segment. */
     uint64_t low = MAX(slot->unordered_to, slot->base);
     for (uint64_t high = last_of(slot); low < high;) {
         uint64_t middle = high - (high - low) / 2;
@@ -523,12 +562,15 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
         else
             high = middle - 1;
     }
+
+    /* If there is none, search the unordered entries below, one by one. */
     while (low > slot->base && !is_in_oldest(log, slot, low))
         low--;
     return low > slot->base ? low : 0;
 }
 
-/* CHUNK_BYTES of a segment. A run is a sequence of adjacent chunks in each of which an entry of a move begins. */
+/* A part of a segment, CHUNK_BYTES long. A run is a sequence of adjacent chunks in each of which an entry of the move
+ * begins. */
 struct segment_chunk {
     uint32_t entries;  /* entries of the move that begin in this chunk */
     struct bytes data; /* from the start of this chunk to the end of its run; empty if the run was not read */
@@ -554,6 +596,7 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
     if (!record_parse(bytes, place, secret, &record) || (record.kind != RECORD_ENTRY && record.kind != RECORD_MOVED) ||
         record.slot != number)
         return ERR_CORRUPT;
+
     struct reader reader = reader_of(record.body);
     ret->index = reader_le64(&reader);
     ret->term = reader_le64(&reader);
@@ -613,6 +656,7 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t in
     uint64_t place = *place_at(&log->slots[number], index);
     struct bytes data = move->chunks[(place & UINT32_MAX) / CHUNK_BYTES].data;
     size_t at = (place & UINT32_MAX) % CHUNK_BYTES;
+
     if (data.len < at + RECORD_HEAD_BYTES || data.len - at < record_size(data.data + at))
         return raftlog_read(log, number, index, &move->entry, ret);
     return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, number, index, ret);
@@ -648,9 +692,11 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
     struct raftlog_entry entry;
     uint64_t last = last_in_oldest(log, slot);
     enum err err = OK;
+
     for (uint64_t i = slot->base + 1; err == OK && !move->is_full && i <= last; i++) {
         if (!is_in_oldest(log, slot, i))
             continue;
+
         err = read_in_oldest(log, number, i, move, &entry);
         if (err == OK) {
             record_put_moved(&move->batch, number, &entry);
@@ -661,20 +707,26 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
         } else {
             return why_set(why, err, "cannot read the Raft log of slot %u", number);
         }
+
         err = move->batch.records.len < log->files->most_bytes / 16 ? OK : write_moved(log, move, why);
     }
     return err;
 }
 
-/* Moves the entries of the slots from `first` to before `end` out of the oldest segment, and deletes it if it has no others. */
+/* Moves the entries of the slots from `first` to before `end` out of the oldest segment. Deletes that segment if it
+ * has no other entries. */
 static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, struct move *move, struct why *why)
 {
     enum err err = OK;
     read_chunks(log, first, end, move);
+
     for (uint32_t i = first; err == OK && i < end; i++)
         err = move_slot(log, i, move, why);
     if (err == OK)
         err = write_moved(log, move, why);
+
+    /* Sync the copies, so that the old segment can be removed. Skip this if the last segment is full, because a new
+     * one might not fit on the disk. */
     if (err == OK && fits(log, 0))
         err = write_locked(log, &move->batch, true, why);
     return err == OK && fits(log, 0) ? remove_unneeded(log, why) : err;
@@ -692,11 +744,13 @@ enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
 {
     struct move move = {0};
     enum err err = OK;
+
     mutex_lock(&log->write_lock);
     if (log->segments_count > 1 && log->movable_bytes > 0)
         err = move_oldest(log, number, number + 1, &move, why);
     log->movable_bytes -= (int64_t)move.bytes;
     mutex_unlock(&log->write_lock);
+
     move_done(&move);
     return err;
 }
@@ -710,6 +764,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
     uint32_t moved = 0, files = 0;
     enum err err = OK;
+
     log->is_renewing = false;
     /* The loop also ends if the segment just emptied is still there because of a reader. A later write deletes it. */
     while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= log->renewed &&
@@ -721,6 +776,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         moved = log->segments[0].generation;
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
+
     log->renewed_bytes = move.bytes;
     move_done(&move);
     return err;
@@ -733,11 +789,14 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     log->renewed = last_segment(log)->generation;
     log->renewed_bytes = 0;
     log->is_renewing = false;
+
+    /* The spare file can hold removed entries too. */
     enum err err = drop_spare(log, why);
     if (err == OK)
         err = reserve_segment(log, &move, 0, why);
     if (err != OK || move.is_full)
         return err;
+
     err = begin_segment(log, 0, why);
     return err == OK ? renew_step(log, why) : err;
 }
@@ -791,6 +850,8 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[number];
     uint64_t index = (MAX(after, slot->base)) + 1;
+
+    /* Only the entries up to unordered_to can be lost. */
     while (index <= slot->unordered_to && *place_at(slot, index) != 0)
         index++;
     uint64_t ret = index <= slot->unordered_to ? index : 0;
@@ -807,6 +868,7 @@ static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t
     enum err err = log->files->ops->read(file, buf_extend(buf, first), first, offset, why);
     if (err != OK)
         return err;
+
     uint32_t size = record_size(buf->data);
     if (size > bytes_left)
         return ERR_CORRUPT;
@@ -818,6 +880,7 @@ static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t
 enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, struct buf *buf, struct raftlog_entry *ret)
 {
     assert(number < log->slot_count);
+
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[number];
     bool is_there = index > slot->base && index <= last_of(slot);
@@ -826,6 +889,8 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
         mutex_unlock(&log->lock);
         return is_there ? ERR_CORRUPT : ERR_NOT_FOUND;
     }
+
+    /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
     struct segment *segment = segment_of(log, place);
     struct log_file *file = segment->file;
     uint64_t offset = place & UINT32_MAX, left = segment->bytes - offset, secret = segment->secret;
@@ -836,6 +901,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
     mutex_lock(&log->lock);
     segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
+
     return err == OK ? parse_entry(buf_bytes(buf), place, secret, number, index, ret) : err;
 }
 
@@ -866,6 +932,8 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     bool is_empty = log->segments_count == 0;
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
+
+    /* A reused file is as old as its first generation. The last round of the loop is for the spare file. */
     for (uint32_t i = 0; i <= log->segments_count; i++) {
         uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
         *ret_oldest = origin == 0 ? *ret_oldest : MIN(*ret_oldest, origin);
@@ -875,8 +943,10 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
 
 uint64_t raftlog_oldest(struct raftlog *log, uint32_t number, uint64_t entries_bytes)
 {
+    /* A move gains little unless the files have more than twice the size of the entries, plus a few segments. */
     if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)SPARE_FILES * log->files->most_bytes)
         return 0;
+
     mutex_lock(&log->lock);
     uint64_t ret = log->segments_count < 2 ? 0 : last_in_oldest(log, &log->slots[number]);
     mutex_unlock(&log->lock);
@@ -892,19 +962,25 @@ enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t own
     mutex_init(&log->lock);
     log->files = files;
     log->slot_count = slot_count;
+
+    /* A segment header has 32 bits for the owner, and 0 there means unknown. */
     log->owner = MAX((uint32_t)(owner ^ owner >> 32), 1u);
     log->read_only = files->read_only = read_only;
     log->slots = alloc_array(slot_count, sizeof(*log->slots));
     log->next_number = 1;
+
     enum err err = raftlog_load(log, why);
     log->movable_bytes = (int64_t)raftlog_bytes(log);
     if (err == OK && log->segments_count == 0 && !creates)
         err = ERR_NOT_FOUND;
+
+    /* Create a new log. The empty write syncs its first segment. */
     if (err == OK && log->segments_count == 0) {
         err = begin_segment(log, 0, why);
         if (err == OK)
             err = raftlog_write(log, &(struct raftlog_batch){0}, true, why);
     }
+
     if (err != OK) {
         raftlog_close(log);
         return err;
@@ -917,10 +993,12 @@ void raftlog_close(struct raftlog *log)
 {
     if (log == NULL)
         return;
+
     for (uint32_t i = 0; i < log->segments_count; i++)
         log->files->ops->close(log->segments[i].file);
     if (log->spare.file != NULL)
         log->files->ops->close(log->spare.file);
+
     for (uint32_t i = 0; i < log->slot_count; i++)
         free(log->slots[i].places);
     log->files->ops->free(log->files);

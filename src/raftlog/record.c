@@ -7,6 +7,7 @@
 
 enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, ALIGN = 8 };
 
+/* Rounds size up to a multiple of ALIGN. */
 static uint32_t align(size_t size)
 {
     return (uint32_t)((size + ALIGN - 1) & ~(size_t)(ALIGN - 1));
@@ -45,6 +46,7 @@ static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kin
         buf_put_le32(&batch->records, 0); /* chain */
         put_end(&batch->records, at);
     }
+
     batch->count++;
     return put_head(&batch->records, kind, entry_kind, slot);
 }
@@ -138,6 +140,8 @@ static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
         bytes[i] = (uint8_t)(place >> 8 * i);
     for (unsigned i = 0; i < 4; i++)
         bytes[8 + i] = (uint8_t)(secret >> (32 + 8 * i));
+
+    /* The record's own checksum, in its first 4 bytes, is left out. */
     return crc32c_more(crc32c(bytes_of(bytes, sizeof(bytes))), bytes_of(record.data + 4, record.len - 4));
 }
 
@@ -146,6 +150,7 @@ static uint32_t le32_at(const uint8_t *at)
     return (uint32_t)at[0] | (uint32_t)at[1] << 8 | (uint32_t)at[2] << 16 | (uint32_t)at[3] << 24;
 }
 
+/* Returns the length of a record's body, from its header. */
 static uint32_t length_at(const uint8_t *head)
 {
     return le32_at(head + 4);
@@ -162,6 +167,7 @@ static bool has_length(const uint8_t head[RECORD_HEAD_BYTES])
     static const uint8_t lengths[RECORD_KINDS] = {
         [RECORD_START] = 12, [RECORD_STATE] = 24,  [RECORD_CUT] = 8, [RECORD_BASE] = 16,
         [RECORD_RESET] = 16, [RECORD_BOUNDS] = 24, [RECORD_END] = 4};
+
     uint8_t kind = head[RECORD_KIND_AT];
     if (kind == RECORD_ENTRY || kind == RECORD_MOVED)
         return length_at(head) >= 16;
@@ -177,18 +183,24 @@ uint32_t record_sum(uint32_t all, uint32_t crc)
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain)
 {
     struct buf *records = &batch->records;
+
+    /* The body of the START record, which is the first one, has `durable` and `chain`. */
     buf_set_le32(records, RECORD_HEAD_BYTES, (uint32_t)durable);
     buf_set_le32(records, RECORD_HEAD_BYTES + 4, (uint32_t)(durable >> 32));
     buf_set_le32(records, CHAIN_AT, chain);
+
+    /* `all` is the checksum of the whole write. It goes into the END record before that gets its own checksum. */
     uint32_t crc = 0, all = 0;
     for (size_t at = 0; at < records->len;) {
         const uint8_t *head = records->data + at;
         if (head[RECORD_KIND_AT] == RECORD_END)
             buf_set_le32(records, at + RECORD_HEAD_BYTES, all);
+
         struct bytes record = bytes_of(head, (size_t)RECORD_HEAD_BYTES + length_at(head));
         buf_set_le32(records, at + RECORD_TAG_AT, (uint32_t)secret);
         crc = checksum(record, place + at, secret);
         buf_set_le32(records, at, crc);
+
         all = record_sum(all, crc);
         at += record_size(head);
     }
@@ -199,11 +211,13 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 {
     if (bytes.len < RECORD_HEAD_BYTES)
         return false;
+
     uint8_t kind = bytes.data[RECORD_KIND_AT];
     uint32_t length = length_at(bytes.data);
     if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret || !has_length(bytes.data) ||
         length > bytes.len - RECORD_HEAD_BYTES)
         return false;
+
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
     struct reader reader = reader_of(record);
     *ret = (struct record){.kind = kind,
@@ -241,6 +255,7 @@ static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
     struct bytes magic = reader_bytes(&reader, 8);
     uint32_t version = reader_le32(&reader), generation = reader_le32(&reader);
     *ret_secret = reader_le64(&reader);
+
     bool is_valid = bytes_is_equal(magic, bytes_of(MAGIC, 8)) && version == LOG_VERSION &&
                     reader_le32(&reader) == crc32c(bytes_of(copy, COPY_CRC_AT));
     return is_valid ? generation : 0;
@@ -269,6 +284,7 @@ uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES])
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
 {
     static const uint8_t unused[COPY_BYTES];
+
     uint32_t generation = get_copy(head, ret_secret);
     if (generation == 0)
         generation = get_copy(head + COPY_BYTES, ret_secret);
