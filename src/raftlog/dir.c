@@ -103,13 +103,19 @@ static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint
 {
     size_t got = 0;
     enum err err = file_pread(file->fd, ret_data, len, offset, &got, why);
-    return err == OK && got < len ? why_set(why, ERR_CORRUPT, "a file of the log is truncated") : err;
+    if (err == OK && got < len)
+        return why_set(why, ERR_CORRUPT, "a file of the log is truncated");
+    return err;
 }
 
 static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
-    enum err err = bytes.len == 0 ? OK : file_pwrite(file->fd, bytes, offset, why);
-    return err == OK && sync ? file_sync_data(file->fd, why) : err;
+    enum err err = OK;
+    if (bytes.len > 0)
+        err = file_pwrite(file->fd, bytes, offset, why);
+    if (err == OK && sync)
+        err = file_sync_data(file->fd, why);
+    return err;
 }
 
 static enum err dir_extend(struct log_file *file, uint64_t bytes, struct why *why)
@@ -121,8 +127,10 @@ static enum err dir_extend(struct log_file *file, uint64_t bytes, struct why *wh
 static bool dir_has_space(struct log_files *files, uint64_t bytes)
 {
     struct file_disk disk;
-    return file_disk_of(CONTAINER_OF(files, struct log_dir, files)->path, &disk, NULL) != OK || disk.total_bytes == 0 ||
-           disk.free_bytes >= bytes + SPARE_BYTES;
+    enum err err = file_disk_of(CONTAINER_OF(files, struct log_dir, files)->path, &disk, NULL);
+    if (err != OK || disk.total_bytes == 0)
+        return true;
+    return disk.free_bytes >= bytes + SPARE_BYTES;
 }
 
 static uint64_t dir_new_secret(struct log_files *files)

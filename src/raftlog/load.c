@@ -28,8 +28,10 @@ struct load {
 /* Parses the record at offset `at` of the segment. Returns false if there is no valid record. */
 static bool parse_at(const struct load *load, size_t at, struct record *ret)
 {
-    return at < load->bytes.len && record_parse(bytes_of(load->bytes.data + at, load->bytes.len - at),
-                                                place_of(load->generation, at), load->secret, ret);
+    if (at >= load->bytes.len)
+        return false;
+    struct bytes rest = bytes_of(load->bytes.data + at, load->bytes.len - at);
+    return record_parse(rest, place_of(load->generation, at), load->secret, ret);
 }
 
 /* Returns the place up to which the log was synced when the write with this START record began. */
@@ -65,8 +67,9 @@ static bool take_write(struct load *load, bool *ret_is_seal)
 
     /* A write begins with a START record that names the checksum of the record before it. Otherwise it is left over
      * from a write that was lost in a crash. */
-    if (!parse_at(load, end, &record) || record.kind != RECORD_START ||
-        (!load->is_any_chain && chain_of(&record) != load->chain))
+    if (!parse_at(load, end, &record) || record.kind != RECORD_START)
+        return false;
+    if (!load->is_any_chain && chain_of(&record) != load->chain)
         return false;
 
     /* Apply nothing until the whole write has been verified, because it is atomic. */
@@ -80,7 +83,7 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     if (sum_of(&record) != all)
         return false; /* some records are left over from an earlier, lost write at this place */
 
-    end += record.kind == RECORD_END ? record.size : 0;
+    end += record.size;
     raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, end - load->at),
                   place_of(load->generation, load->at));
     load->at = end;
@@ -102,8 +105,9 @@ static size_t find_durable(const struct load *load)
 
         /* Only a place in this segment counts, and a write cannot know of a sync beyond its own start. */
         uint64_t durable = durable_of(&record);
-        if (durable >> 32 == load->generation && (uint32_t)durable > ret && (uint32_t)durable <= at)
-            ret = (uint32_t)durable;
+        size_t offset = (uint32_t)durable;
+        if (durable >> 32 == load->generation && offset <= at)
+            ret = MAX(ret, offset);
     }
     return ret;
 }
@@ -248,7 +252,8 @@ static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct
         uint32_t number;
         memcpy(&number, numbers.data + at, sizeof(number));
         err = open_segment(log, number, ret_has_damaged, why);
-        log->next_number = number >= log->next_number ? number + 1 : log->next_number;
+        if (number >= log->next_number)
+            log->next_number = number + 1;
     }
     buf_done(&numbers);
     return err;
@@ -312,5 +317,7 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (has_damaged && log->is_sealed) /* the damaged file may have been the newest segment */
         log->damaged_to = UINT64_MAX;
 
-    return err == OK && log->is_foreign ? drop_foreign(log, why) : err;
+    if (err == OK && log->is_foreign)
+        err = drop_foreign(log, why);
+    return err;
 }

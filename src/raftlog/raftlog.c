@@ -21,10 +21,11 @@ enum {
     PAGE_BYTES = 4096,
     SHORT_WRITE_BLOCKS = 2, /* for this and ZONE_BLOCKS, see write_zeros_ahead */
     ZONE_BLOCKS = 16,
-    SPARE_FILES = 4,     /* the number of segments that the log may waste before entries are moved */
-    SEAL_BYTES = 80,     /* the size of the write that seals a segment */
-    READ_BYTES = 1024,   /* the size of the first read of a record */
-    CHUNK_BYTES = 16384, /* a move reads a segment in units of this size; see read_chunks */
+    SPARE_FILES = 4,          /* the number of segments that the log may waste before entries are moved */
+    SEAL_BYTES = 80,          /* the size of the write that seals a segment */
+    READ_BYTES = 1024,        /* the size of the first read of a record */
+    CHUNK_BYTES = 16384,      /* a move reads a segment in units of this size; see read_chunks */
+    BATCHES_PER_SEGMENT = 16, /* a move writes a batch when it has this share of a full segment */
     PLACES_MIN = 16
 };
 
@@ -40,11 +41,21 @@ static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
     return &slot->places[slot->first + (index - slot->base - 1)];
 }
 
+static uint32_t generation_of(uint64_t place)
+{
+    return (uint32_t)(place >> 32);
+}
+
+/* Returns the offset of a place in its segment. */
+static uint64_t offset_of(uint64_t place)
+{
+    return place & UINT32_MAX;
+}
+
 /* Returns the segment that contains a place. The pointer is valid until log->segments changes. */
 static struct segment *segment_of(const struct raftlog *log, uint64_t place)
 {
-    uint32_t generation = (uint32_t)(place >> 32);
-    return &log->segments[generation - log->segments[0].generation];
+    return &log->segments[generation_of(place) - log->segments[0].generation];
 }
 
 /* Sets an element of the index, and updates the entry counts of the old and the new segment. Place 0 means none. */
@@ -111,7 +122,8 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
 static void end_at(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
     /* In these cases the record that set the base was lost, so the term of the base is unknown. */
-    if (last < slot->base || (last > last_of(slot) && last - last_of(slot) > gap_max))
+    uint64_t gap = last > last_of(slot) ? last - last_of(slot) : 0;
+    if (last < slot->base || gap > gap_max)
         drop_all(log, slot, last == 0 ? 0 : last - 1, 0);
 
     drop_after(log, slot, last);
@@ -127,13 +139,17 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
 
     if (index >= last_of(slot))
         drop_all(log, slot, index, term);
-    for (; slot->base < index; slot->base++, slot->first++, slot->count--)
+    while (slot->base < index) {
         set_place(log, &slot->places[slot->first], 0);
+        slot->base++;
+        slot->first++;
+        slot->count--;
+    }
+    slot->base_term = term;
 
     /* Give back the memory if more than half of the array is unused. */
     if (slot->capacity / 2 > slot->count + PLACES_MIN)
         fit_places(slot);
-    slot->base_term = term;
 }
 
 /* Detects that damage has destroyed a record which truncated (cut) a slot's log. The `cuts` field of each record has
@@ -141,58 +157,65 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
  * the uncommitted entries may have been replaced, so they are dropped. */
 static void count_cuts(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
 {
-    if (cuts >> 1 != slot->cuts)
+    uint32_t earlier_cuts = cuts >> 1;
+    bool is_cut = cuts & 1;
+    if (earlier_cuts != slot->cuts)
         drop_after(log, slot, slot->state.commit);
-    slot->cuts = ((cuts >> 1) + (cuts & 1)) & CUTS_MASK;
+    slot->cuts = (earlier_cuts + is_cut) & CUTS_MASK;
 }
 
 /* Returns the slot that a record belongs to, or NULL if it belongs to none. */
 static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 {
+    enum record_kind kind = head[RECORD_KIND_AT];
+    if (kind == RECORD_START || kind == RECORD_SEAL || kind == RECORD_END)
+        return NULL;
+
     uint32_t number = (uint32_t)(head[RECORD_SLOT_AT] | head[RECORD_SLOT_AT + 1] << 8);
-    bool is_of_write = head[RECORD_KIND_AT] == RECORD_START || head[RECORD_KIND_AT] == RECORD_SEAL ||
-                       head[RECORD_KIND_AT] == RECORD_END;
-    return is_of_write || number >= log->slot_count ? NULL : &log->slots[number];
+    return number < log->slot_count ? &log->slots[number] : NULL;
 }
 
-/* Updates the slot's index from one record. a and b are the first two numbers of its body: a log index and a term,
- * except in STATE (term and vote) and CUT (only a log index). */
+/* Updates the slot's index from the record that begins at `head`, and is stored at `place`. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     count_cuts(log, slot, reader_le32(&reader));
 
-    uint64_t a = reader_le64(&reader), b = reader_le64(&reader);
+    /* Most bodies begin with a log index and a term. A CUT has only the index, and a STATE has other numbers. */
+    struct reader body = reader;
+    uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
-    case RECORD_ENTRY:
-        end_at(log, slot, a - 1, GAP_MAX);
+    case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
+        end_at(log, slot, index - 1, GAP_MAX);
         append_place(log, slot, place);
         break;
-    case RECORD_MOVED:
-        if (a > last_of(slot))
-            end_at(log, slot, a, GAP_MAX);
-        if (a > slot->base)
-            replace_place(log, slot, a, place);
+    case RECORD_MOVED: /* replaces nothing; the segment with the first copy may have been deleted */
+        if (index > last_of(slot))
+            end_at(log, slot, index, GAP_MAX);
+        if (index > slot->base)
+            replace_place(log, slot, index, place);
         break;
     case RECORD_STATE:
-        slot->state = (struct raftlog_state){a, b, reader_le64(&reader)};
+        slot->state.term = reader_le64(&body);
+        slot->state.vote = reader_le64(&body);
+        slot->state.commit = reader_le64(&body);
         slot->has_state = true;
         break;
     case RECORD_CUT:
-        if (a <= last_of(slot))
-            end_at(log, slot, a - 1, 0);
+        if (index <= last_of(slot))
+            end_at(log, slot, index - 1, 0);
         break;
     case RECORD_BASE:
-        apply_base(log, slot, a, b);
+        apply_base(log, slot, index, term);
         break;
     case RECORD_RESET:
-        drop_all(log, slot, a, b);
+        drop_all(log, slot, index, term);
         break;
     case RECORD_BOUNDS:
-        if (a < slot->base)
-            drop_all(log, slot, a, b);
-        apply_base(log, slot, a, b);
-        end_at(log, slot, reader_le64(&reader), INT32_MAX);
+        if (index < slot->base)
+            drop_all(log, slot, index, term);
+        apply_base(log, slot, index, term);
+        end_at(log, slot, reader_le64(&reader), INT32_MAX); /* the third number is the last index */
         break;
     case RECORD_START:
     case RECORD_SEAL:
@@ -232,14 +255,16 @@ static void put_cuts(struct raftlog *log, struct buf *records)
 
         struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, 8));
         uint64_t index = reader_le64(&body);
-        bool is_entry = head[RECORD_KIND_AT] == RECORD_ENTRY;
-        bool is_cut = head[RECORD_KIND_AT] == RECORD_CUT || head[RECORD_KIND_AT] == RECORD_RESET ||
-                      (is_entry && index <= slot->batch_last);
+        enum record_kind kind = head[RECORD_KIND_AT];
+        bool replaces = kind == RECORD_ENTRY && index <= slot->batch_last;
+        bool is_cut = kind == RECORD_CUT || kind == RECORD_RESET || replaces;
 
         buf_set_le32(records, at + RECORD_CUTS_AT, slot->batch_cuts << 1 | is_cut);
         slot->batch_cuts += is_cut;
-        if (is_entry || is_cut)
-            slot->batch_last = head[RECORD_KIND_AT] == RECORD_CUT ? index - 1 : index;
+        if (kind == RECORD_CUT)
+            slot->batch_last = index - 1;
+        else if (kind == RECORD_ENTRY || kind == RECORD_RESET)
+            slot->batch_last = index;
     }
 }
 
@@ -267,9 +292,10 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
         spare->number = log->next_number++;
     }
 
-    if (spare->bytes < bytes)
-        err = log->files->ops->extend(spare->file, bytes, why);
-    if (err == OK && spare->bytes < bytes)
+    if (spare->bytes >= bytes)
+        return OK;
+    err = log->files->ops->extend(spare->file, bytes, why);
+    if (err == OK)
         spare->bytes = bytes;
     return err;
 }
@@ -402,8 +428,12 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
     bool is_unneeded = log->segments_count > 1 && log->segments[0].entries == 0 && log->segments[0].readers == 0;
     if (is_unneeded) {
         *ret = log->segments[0];
-        ret->origin = ret->origin == 0 ? ret->generation : ret->origin;
-        log->spare_origin = is_reusable(log, ret) ? ret->origin : log->spare_origin;
+        if (ret->origin == 0)
+            ret->origin = ret->generation;
+        /* Set this under the same lock, so that raftlog_get_files never overlooks the old bytes of the file. */
+        if (is_reusable(log, ret))
+            log->spare_origin = ret->origin;
+
         log->segments_count--;
         memmove(log->segments, log->segments + 1, log->segments_count * sizeof(*log->segments));
     }
@@ -467,10 +497,12 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     static const uint8_t zeros[PAGE_BYTES];
     const struct segment *last = last_segment(log);
     uint64_t block = log->files->block_bytes, zone = ZONE_BLOCKS * block, end = log->end + bytes;
-
-    /* A reused file needs no zeros, because its blocks have been written before. */
-    if (last->origin != 0 || bytes > SHORT_WRITE_BLOCKS * block || end / zone == log->end / zone)
+    bool is_short = bytes <= SHORT_WRITE_BLOCKS * block;
+    bool enters_zone = end / zone != log->end / zone;
+    if (!is_short || !enters_zone)
         return OK;
+    if (last->origin != 0)
+        return OK; /* the file is reused, so its blocks have been written before */
 
     assert(block <= sizeof(zeros));
     enum err err = OK;
@@ -498,10 +530,12 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     struct segment *last = last_segment(log);
     uint64_t place = place_of(last->generation, log->end);
     if (sync && bytes == 0 && place == log->durable)
-        return OK;
+        return OK; /* there is nothing to write, and nothing to sync */
 
     put_cuts(log, &batch->records);
-    uint32_t chain = bytes == 0 ? log->chain : record_finish(batch, place, last->secret, log->durable, log->chain);
+    uint32_t chain = log->chain;
+    if (bytes > 0)
+        chain = record_finish(batch, place, last->secret, log->durable, log->chain);
     FAILPOINT("raftlog.write");
     err = log->files->ops->write(last->file, buf_bytes(&batch->records), log->end, sync, why);
     if (err != OK)
@@ -515,11 +549,10 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     mutex_unlock(&log->lock);
 
     /* A segment may be removed only when the records that have emptied it are durable. */
-    if (sync)
-        log->durable = place + bytes;
-    if (sync)
-        err = remove_unneeded(log, why);
-    return err;
+    if (!sync)
+        return OK;
+    log->durable = place + bytes;
+    return remove_unneeded(log, why);
 }
 
 enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
@@ -547,7 +580,7 @@ void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch)
 /* Whether an entry of the slot's log is stored in the oldest segment. */
 static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot, uint64_t index)
 {
-    return *place_at(slot, index) >> 32 == log->segments[0].generation;
+    return generation_of(*place_at(slot, index)) == log->segments[0].generation;
 }
 
 /* Returns the index of the slot's last entry in the oldest segment, or 0 if it has none there. */
@@ -593,8 +626,10 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
                             struct raftlog_entry *ret)
 {
     struct record record;
-    if (!record_parse(bytes, place, secret, &record) || (record.kind != RECORD_ENTRY && record.kind != RECORD_MOVED) ||
-        record.slot != number)
+    if (!record_parse(bytes, place, secret, &record))
+        return ERR_CORRUPT;
+    bool is_entry = record.kind == RECORD_ENTRY || record.kind == RECORD_MOVED;
+    if (!is_entry || record.slot != number)
         return ERR_CORRUPT;
 
     struct reader reader = reader_of(record.body);
@@ -609,9 +644,15 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
 static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct segment_chunk *chunks)
 {
     size_t added = 0;
-    for (uint64_t i = slot->base + 1, last = last_in_oldest(log, slot); i <= last; i++)
-        if (is_in_oldest(log, slot, i))
-            added += chunks[(*place_at(slot, i) & UINT32_MAX) / CHUNK_BYTES].entries++ == 0;
+    uint64_t last = last_in_oldest(log, slot);
+    for (uint64_t i = slot->base + 1; i <= last; i++) {
+        if (!is_in_oldest(log, slot, i))
+            continue;
+        struct segment_chunk *chunk = &chunks[offset_of(*place_at(slot, i)) / CHUNK_BYTES];
+        if (chunk->entries == 0)
+            added++;
+        chunk->entries++;
+    }
     return added;
 }
 
@@ -654,8 +695,8 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t in
                                struct raftlog_entry *ret)
 {
     uint64_t place = *place_at(&log->slots[number], index);
-    struct bytes data = move->chunks[(place & UINT32_MAX) / CHUNK_BYTES].data;
-    size_t at = (place & UINT32_MAX) % CHUNK_BYTES;
+    struct bytes data = move->chunks[offset_of(place) / CHUNK_BYTES].data;
+    size_t at = offset_of(place) % CHUNK_BYTES;
 
     if (data.len < at + RECORD_HEAD_BYTES || data.len - at < record_size(data.data + at))
         return raftlog_read(log, number, index, &move->entry, ret);
@@ -667,7 +708,9 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t in
  * that space, because it allows older segments to be deleted. Returns an error only if the disk has failed. */
 static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
 {
-    enum err err = bytes == 0 || has_space(log, bytes) ? prepare_segment(log, bytes, why) : ERR_DISK_FULL;
+    enum err err = ERR_DISK_FULL;
+    if (bytes == 0 || has_space(log, bytes))
+        err = prepare_segment(log, bytes, why);
     move->is_full = err == ERR_DISK_FULL;
     return move->is_full ? OK : err;
 }
@@ -676,7 +719,10 @@ static enum err reserve_segment(struct raftlog *log, struct move *move, size_t b
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
     size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES also covers the END record */
-    enum err err = move->batch.count == 0 || fits(log, bytes) ? OK : reserve_segment(log, move, bytes, why);
+    enum err err = OK;
+    if (move->batch.count > 0 && !fits(log, bytes))
+        err = reserve_segment(log, move, bytes, why);
+
     if (err == OK && !move->is_full && move->batch.count > 0) {
         err = write_locked(log, &move->batch, false, why);
         move->bytes += move->batch.records.len;
@@ -708,7 +754,9 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
             return why_set(why, err, "cannot read the Raft log of slot %u", number);
         }
 
-        err = move->batch.records.len < log->files->most_bytes / 16 ? OK : write_moved(log, move, why);
+        err = OK;
+        if (move->batch.records.len >= log->files->most_bytes / BATCHES_PER_SEGMENT)
+            err = write_moved(log, move, why);
     }
     return err;
 }
@@ -729,7 +777,9 @@ static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, s
      * one might not fit on the disk. */
     if (err == OK && fits(log, 0))
         err = write_locked(log, &move->batch, true, why);
-    return err == OK && fits(log, 0) ? remove_unneeded(log, why) : err;
+    if (err == OK && fits(log, 0))
+        err = remove_unneeded(log, why); /* write_locked skips this if it has nothing to sync */
+    return err;
 }
 
 static void move_done(struct move *move)
@@ -762,18 +812,23 @@ static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
-    uint32_t moved = 0, files = 0;
+    uint32_t emptied = 0, files = 0;
     enum err err = OK;
 
     log->is_renewing = false;
-    /* The loop also ends if the segment just emptied is still there because of a reader. A later write deletes it. */
-    while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= log->renewed &&
-           log->segments[0].generation != moved) {
-        if (files++ == RENEWED_FILES_MAX) {
+    while (err == OK && !move.is_full && move.bytes < max_bytes) {
+        uint32_t oldest = log->segments[0].generation;
+        if (oldest > log->renewed)
+            break; /* all old segments are gone */
+        if (oldest == emptied)
+            break; /* a reader has kept the segment that was just emptied; a later write deletes it */
+        if (files == RENEWED_FILES_MAX) {
             log->is_renewing = true;
             break;
         }
-        moved = log->segments[0].generation;
+
+        files++;
+        emptied = oldest;
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
 
@@ -849,7 +904,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
     assert(number < log->slot_count);
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[number];
-    uint64_t index = (MAX(after, slot->base)) + 1;
+    uint64_t index = MAX(after, slot->base) + 1;
 
     /* Only the entries up to unordered_to can be lost. */
     while (index <= slot->unordered_to && *place_at(slot, index) != 0)
@@ -863,7 +918,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
 static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
-    size_t first = bytes_left < READ_BYTES ? (size_t)bytes_left : READ_BYTES;
+    size_t first = (size_t)MIN(bytes_left, READ_BYTES);
     buf_clear(buf);
     enum err err = log->files->ops->read(file, buf_extend(buf, first), first, offset, why);
     if (err != OK)
@@ -893,7 +948,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
     struct segment *segment = segment_of(log, place);
     struct log_file *file = segment->file;
-    uint64_t offset = place & UINT32_MAX, left = segment->bytes - offset, secret = segment->secret;
+    uint64_t offset = offset_of(place), left = segment->bytes - offset, secret = segment->secret;
     segment->readers++;
     mutex_unlock(&log->lock);
 
@@ -936,7 +991,8 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     /* A reused file is as old as its first generation. The last round of the loop is for the spare file. */
     for (uint32_t i = 0; i <= log->segments_count; i++) {
         uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
-        *ret_oldest = origin == 0 ? *ret_oldest : MIN(*ret_oldest, origin);
+        if (origin != 0)
+            *ret_oldest = MIN(*ret_oldest, origin);
     }
     mutex_unlock(&log->lock);
 }

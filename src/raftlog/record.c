@@ -5,7 +5,7 @@
 #include "base/crc.h"
 #include "raftlog/internal.h"
 
-enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, ALIGN = 8 };
+enum { LENGTH_AT = 4, CHAIN_AT = RECORD_HEAD_BYTES + 8, ALIGN = 8 };
 
 /* Rounds size up to a multiple of ALIGN. */
 static uint32_t align(size_t size)
@@ -15,12 +15,12 @@ static uint32_t align(size_t size)
 
 /* ---- writing -------------------------------------------------------------------------------- */
 /* Appends a record's header, and returns its offset. The length, checksum, tag and `cuts` are filled in later. */
-static size_t put_head(struct buf *records, uint8_t kind, uint8_t entry_kind, uint32_t slot)
+static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
     buf_put_le32(records, 0); /* checksum */
     buf_put_le32(records, 0); /* length */
-    buf_put_u8(records, kind);
+    buf_put_u8(records, (uint8_t)kind);
     buf_put_u8(records, entry_kind);
     buf_put_le16(records, (uint16_t)slot);
     buf_put_le32(records, 0); /* tag */
@@ -33,12 +33,12 @@ static void put_end(struct buf *records, size_t at)
 {
     static const uint8_t zeros[ALIGN];
     size_t size = records->len - at;
-    buf_set_le32(records, at + 4, (uint32_t)(size - RECORD_HEAD_BYTES));
+    buf_set_le32(records, at + LENGTH_AT, (uint32_t)(size - RECORD_HEAD_BYTES));
     buf_append(records, zeros, align(size) - size);
 }
 
 /* Begins a record in the batch, and returns its offset. An empty batch first gets its START record. */
-static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kind, uint32_t slot)
+static size_t begin(struct raftlog_batch *batch, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     if (batch->records.len == 0) {
         size_t at = put_head(&batch->records, RECORD_START, 0, 0);
@@ -52,7 +52,7 @@ static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kin
 }
 
 /* Appends a record whose body is `count` 64-bit numbers. */
-static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot, const uint64_t *numbers,
+static void put_numbers(struct raftlog_batch *batch, enum record_kind kind, uint32_t slot, const uint64_t *numbers,
                         unsigned count)
 {
     size_t at = begin(batch, kind, 0, slot);
@@ -61,7 +61,8 @@ static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot
     put_end(&batch->records, at);
 }
 
-static void put_entry(struct raftlog_batch *batch, uint8_t kind, uint32_t slot, const struct raftlog_entry *entry)
+static void put_entry(struct raftlog_batch *batch, enum record_kind kind, uint32_t slot,
+                      const struct raftlog_entry *entry)
 {
     buf_reserve(&batch->records, entry->payload.len + 64);
     size_t at = begin(batch, kind, entry->kind, slot);
@@ -153,7 +154,7 @@ static uint32_t le32_at(const uint8_t *at)
 /* Returns the length of a record's body, from its header. */
 static uint32_t length_at(const uint8_t *head)
 {
-    return le32_at(head + 4);
+    return le32_at(head + LENGTH_AT);
 }
 
 uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES])
@@ -170,7 +171,7 @@ static bool has_length(const uint8_t head[RECORD_HEAD_BYTES])
 
     uint8_t kind = head[RECORD_KIND_AT];
     if (kind == RECORD_ENTRY || kind == RECORD_MOVED)
-        return length_at(head) >= 16;
+        return length_at(head) >= 16; /* index and term, then the payload */
     return kind != 0 && kind < RECORD_KINDS && length_at(head) == lengths[kind];
 }
 
@@ -214,8 +215,9 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 
     uint8_t kind = bytes.data[RECORD_KIND_AT];
     uint32_t length = length_at(bytes.data);
-    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret || !has_length(bytes.data) ||
-        length > bytes.len - RECORD_HEAD_BYTES)
+    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret)
+        return false;
+    if (!has_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
         return false;
 
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
@@ -255,10 +257,11 @@ static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
     struct bytes magic = reader_bytes(&reader, 8);
     uint32_t version = reader_le32(&reader), generation = reader_le32(&reader);
     *ret_secret = reader_le64(&reader);
+    uint32_t crc = reader_le32(&reader);
 
-    bool is_valid = bytes_is_equal(magic, bytes_of(MAGIC, 8)) && version == LOG_VERSION &&
-                    reader_le32(&reader) == crc32c(bytes_of(copy, COPY_CRC_AT));
-    return is_valid ? generation : 0;
+    if (!bytes_is_equal(magic, bytes_of(MAGIC, 8)) || version != LOG_VERSION)
+        return 0;
+    return crc == crc32c(bytes_of(copy, COPY_CRC_AT)) ? generation : 0;
 }
 
 uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
@@ -268,8 +271,9 @@ uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
         struct bytes magic = reader_bytes(&reader, 8);
         uint32_t version = reader_le32(&reader);
         (void)reader_bytes(&reader, 12); /* generation and secret */
-        if (bytes_is_equal(magic, bytes_of(MAGIC, 8)) &&
-            reader_le32(&reader) == crc32c(bytes_of(head + at, COPY_CRC_AT)))
+        uint32_t crc = reader_le32(&reader);
+
+        if (bytes_is_equal(magic, bytes_of(MAGIC, 8)) && crc == crc32c(bytes_of(head + at, COPY_CRC_AT)))
             return version;
     }
     return 0;
@@ -277,8 +281,8 @@ uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
 
 uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES])
 {
-    struct reader first = reader_of(bytes_of(head + COPY_OWNER_AT, 4));
-    return memcmp(head + COPY_OWNER_AT, head + COPY_BYTES + COPY_OWNER_AT, 4) == 0 ? reader_le32(&first) : 0;
+    uint32_t first = le32_at(head + COPY_OWNER_AT), second = le32_at(head + COPY_BYTES + COPY_OWNER_AT);
+    return first == second ? first : 0;
 }
 
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
@@ -288,8 +292,9 @@ uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *re
     uint32_t generation = get_copy(head, ret_secret);
     if (generation == 0)
         generation = get_copy(head + COPY_BYTES, ret_secret);
+
     /* A copy that is all zeros is not damage: a crash interrupted the writing or clearing of the header. */
-    *ret_is_damaged =
-        generation == 0 && memcmp(head, unused, COPY_BYTES) != 0 && memcmp(head + COPY_BYTES, unused, COPY_BYTES) != 0;
+    bool has_zero_copy = memcmp(head, unused, COPY_BYTES) == 0 || memcmp(head + COPY_BYTES, unused, COPY_BYTES) == 0;
+    *ret_is_damaged = generation == 0 && !has_zero_copy;
     return generation;
 }
