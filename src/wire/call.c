@@ -16,6 +16,7 @@ size_t call_max_body_bytes(void)
     return WIRE_BODY_MAX_BYTES - HEAD_MAX_BYTES;
 }
 
+/* Whether the request id and the trace id are valid or empty. */
 static bool is_origin(const struct call_request *request)
 {
     return (request->request_id.len == 0 || origin_is_id(request->request_id)) &&
@@ -42,6 +43,7 @@ void call_encode_request(struct buf *buf, const struct call_request *request)
     assert(request->slot < SLOTS_MAX && request->hops <= WIRE_HOPS_MAX);
     assert(request->body.len <= call_max_body_bytes());
     assert(is_origin(request));
+
     size_t begin = frame_begin(buf, FRAME_REQUEST);
     struct codec codec = codec_writer(buf);
     request_fields(&codec, (struct call_request *)request);
@@ -76,9 +78,11 @@ void call_encode_response(struct buf *buf, const struct call_response *response)
     assert(response->leader <= WIRE_NODE_ID_MAX && response->served_by <= WIRE_NODE_ID_MAX);
     assert(response->err != OK || response->served_by != 0);
     assert(response->result.len <= call_max_body_bytes());
+
     struct call_response cut = *response;
     if (cut.text.len > WIRE_WHY_MAX_BYTES)
         cut.text.len = WIRE_WHY_MAX_BYTES;
+
     size_t begin = frame_begin(buf, FRAME_RESPONSE);
     struct codec codec = codec_writer(buf);
     response_fields(&codec, &cut);

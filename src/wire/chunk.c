@@ -13,6 +13,7 @@
 #include "wire/config.h"
 #include "wire/frame.h"
 
+/* The most bytes that the other fields of a chunk add to one row. */
 enum { HEAD_MAX_BYTES = 8192 };
 
 size_t chunk_max_value_bytes(void)
@@ -20,6 +21,7 @@ size_t chunk_max_value_bytes(void)
     return WIRE_BODY_MAX_BYTES - HEAD_MAX_BYTES - WIRE_ROW_KEY_MAX_BYTES;
 }
 
+/* Stores value as a little-endian number of len bytes. */
 static void put_le(uint8_t *at, uint64_t value, size_t len)
 {
     for (size_t i = 0; i < len; i++)
@@ -34,6 +36,7 @@ static uint32_t checksum_of(const struct chunk *chunk)
     put_le(head + 16, chunk->rows.number, 8);
     put_le(head + 24, chunk->rows.count, 4);
     put_le(head + 28, chunk->slot, 4);
+
     uint32_t crc = crc32c(bytes_of(head, sizeof(head)));
     crc = crc32c_more(crc, chunk->rows.cursor);
     return crc32c_more(crc, chunk->rows.rows);
@@ -64,21 +67,25 @@ static void rows_fields(struct codec *codec, struct chunk_rows *rows)
     codec_u32(codec, &rows->crc32c, UINT32_MAX);
     codec_block(codec, &rows->cursor, WIRE_CURSOR_MAX_BYTES);
     codec_count(codec, &rows->count, WIRE_CHUNK_ROWS_MAX);
+
     if (!codec_is_reading(codec)) {
         codec_rest(codec, &rows->rows);
         return;
     }
+
     rows->rows = bytes_of(codec->in.at, reader_left(&codec->in));
     struct chunk_row row;
     for (uint32_t i = 0; i < rows->count && !codec->in.failed; i++)
         row_fields(codec, &row);
 }
 
+/* Writes or reads a Raft configuration, as a block that holds its encoding of wire/config.h. */
 static void config_field(struct codec *codec, struct raft_config *config)
 {
     struct buf encoded = BUF_INIT;
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, config);
+
     struct bytes bytes = buf_bytes(&encoded);
     codec_block(codec, &bytes, WIRE_CONFIG_MAX_BYTES);
     if (codec_is_reading(codec))
@@ -102,6 +109,7 @@ static void chunk_fields(struct codec *codec, struct chunk *chunk)
     codec_u8(codec, &chunk->kind, CHUNK_STOP);
     codec_u32(codec, &chunk->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &chunk->session, &chunk->term);
+
     switch ((enum chunk_kind)chunk->kind) {
     case CHUNK_FETCH:
         fetch_fields(codec, &chunk->fetch);
@@ -117,6 +125,8 @@ static void chunk_fields(struct codec *codec, struct chunk *chunk)
         codec_check(codec, chunk->stop != OK);
         return;
     }
+
+    /* Only an unknown kind gets here. */
     codec_check(codec, false);
 }
 
@@ -143,10 +153,13 @@ void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_
 bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row)
 {
     assert(row->key.len <= WIRE_ROW_KEY_MAX_BYTES && row->value.len <= chunk_max_value_bytes());
+
+    /* The size is an upper bound: the family, and two lengths of at most 10 bytes each. */
     size_t size = 1 + 10 + row->key.len + 10 + row->value.len;
     if (out->head.rows.count > 0 &&
         (out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES))
         return false;
+
     struct codec codec = codec_writer(&out->rows);
     row_fields(&codec, (struct chunk_row *)row);
     out->head.rows.count++;
@@ -165,6 +178,7 @@ void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf)
     rows->rows = buf_bytes(&out->rows);
     rows->crc32c = checksum_of(&out->head);
     chunk_encode(buf, &out->head);
+
     buf_clear(&out->rows);
     *rows = (struct chunk_rows){.number = rows->number + 1};
 }
@@ -180,10 +194,12 @@ bool chunk_row_next(struct reader *rows, struct chunk_row *ret)
 {
     if (rows->failed || reader_left(rows) == 0)
         return false;
+
     struct codec codec = {.in = *rows};
     struct chunk_row row;
     row_fields(&codec, &row);
     *rows = codec.in;
+
     if (rows->failed)
         return false;
     *ret = row;
@@ -197,9 +213,11 @@ enum err chunk_decode(struct bytes body, struct chunk *ret, struct why *why)
     chunk_fields(&codec, &chunk);
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "an invalid INSTALL frame of kind %u", chunk.kind);
+
     if (chunk.kind == CHUNK_ROWS && chunk.rows.crc32c != checksum_of(&chunk))
         return why_set(why, ERR_CORRUPT, "chunk %llu of session %llu has a bad checksum",
                        (unsigned long long)chunk.rows.number, (unsigned long long)chunk.session);
+
     *ret = chunk;
     return OK;
 }

@@ -5,7 +5,7 @@
  * cannot continue.
  *
  * Each ROWS chunk has its own CRC32C, which also covers slot, session, term, number and cursor. It protects the rows
- * all the way from the sender's snapshot to the receiver's batch. Thread: any. */
+ * all the way from the sender's RocksDB snapshot to the receiver's batch. Thread: any. */
 #ifndef WIRE_CHUNK_H
 #define WIRE_CHUNK_H
 

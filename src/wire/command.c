@@ -22,6 +22,7 @@ struct header {
     uint8_t bytes[COMMAND_HEADER_BYTES - 4];
 };
 
+/* Copies the header of an encoded command, without the checksum in its middle. */
 static struct header header_of(const uint8_t *encoded)
 {
     struct header ret;
@@ -46,12 +47,14 @@ static uint32_t crc_change(struct header difference)
            crc32c_more(0, bytes_of(zeros.bytes, sizeof(zeros.bytes)));
 }
 
+/* Stores value as a little-endian number of len bytes. */
 static void set_number(uint8_t *at, uint64_t value, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         at[i] = (uint8_t)(value >> (8 * i));
 }
 
+/* Returns the little-endian number of len bytes at `at`. */
 static uint64_t get_number(const uint8_t *at, size_t len)
 {
     uint64_t value = 0;
@@ -62,6 +65,7 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 
 /* ---- checks --------------------------------------------------------------------------------- */
 
+/* Returns the flags that a command of this kind may have. */
 static uint16_t flags_of_kind(uint8_t kind)
 {
     switch (kind) {
@@ -93,6 +97,7 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }
 
+/* Validates what an imported message keeps from its source. A hole is a range of seqs without messages. */
 static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
 {
     if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
@@ -111,16 +116,19 @@ static enum err check_append(const struct command *command, struct why *why)
                        ENTRY_MESSAGES_MAX);
     if ((command->flags & COMMAND_ATOMIC) && append->parts_count != 1)
         return why_set(why, ERR_BAD_PARAMETER, "an atomic append has %u parts: must be 1", append->parts_count);
+
     uint64_t messages = 0;
     for (uint32_t i = 0; i < append->parts_count; i++) {
         const struct command_part *part = &append->parts[i];
         enum err err = channel_check(part->channel, why);
         if (err != OK)
             return err;
+
         messages += part->messages_count;
         if (part->messages_count == 0 || messages > ENTRY_MESSAGES_MAX)
             return why_set(why, ERR_BAD_PARAMETER, "an append has %llu messages: must be 1 to %d",
                            (unsigned long long)messages, ENTRY_MESSAGES_MAX);
+
         for (uint32_t k = 0; k < part->messages_count && err == OK; k++)
             err = fields_check(message_fields(&part->messages[k]), why);
         for (uint32_t k = 0; part->originals != NULL && k < part->messages_count && err == OK; k++)
@@ -131,6 +139,7 @@ static enum err check_append(const struct command *command, struct why *why)
     return OK;
 }
 
+/* Validates the ranges of a delete. They must ascend, and must neither overlap nor touch. */
 static enum err check_ranges(const struct range *ranges, uint32_t count, struct why *why)
 {
     if (count == 0 || count > DELETE_RANGES_MAX)
@@ -160,6 +169,7 @@ static enum err check_edit(const struct command_edit *edit, struct why *why)
     if (edit->seq == 0 || edit->expected_version == 0 || edit->expected_version >= MESSAGE_VERSION_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "an edit needs a seq, and a version from 1 to %d",
                        MESSAGE_VERSION_MAX - 1);
+
     enum err err = channel_check(edit->channel, why);
     if (err == OK)
         err = fields_check(message_fields(&text), why);
@@ -169,6 +179,8 @@ static enum err check_edit(const struct command_edit *edit, struct why *why)
 static enum err check_delete(const struct command_delete *delete_, struct why *why)
 {
     enum err err = channel_check(delete_->channel, why);
+
+    /* A delete may have no ranges if it records a demand: it has asked for messages that are gone already. */
     bool is_only_demand = delete_->ranges_count == 0 && delete_->origin.demand.last_seq != 0;
     if (err == OK && !is_only_demand)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
@@ -191,10 +203,13 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     bool is_unblock = job->step == DELETE_JOB_UNBLOCK;
     if (job->step < DELETE_JOB_BEGIN || job->step > DELETE_JOB_STEP_LAST)
         return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", job->step);
+
+    /* Every step names its job, except UNBLOCK, which lifts all blocks on a user. */
     if ((job->job.len == 0) != is_unblock || job->job.len > DELETE_TEXT_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", job->job.len);
     if ((is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks)) && selection_count_users(&job->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
+
     enum err err = selection_check(&job->selection, why);
     return err == OK ? check_origin(&job->origin, why) : err;
 }
@@ -214,6 +229,7 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
                        FORGET_USERS_MAX);
     if (forget->token_prefix.len > 0 && !command_may_keep_prefix(forget->channel, forget->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the prefix to keep is not a part of the channel id");
+
     enum err err = check_users(forget->users, forget->users_count, why);
     if (err == OK)
         err = channel_check(forget->channel, why);
@@ -224,6 +240,7 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
 {
     if (drop->count == 0 || drop->count > DROP_TTLS_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "a command drops %u ttls: must be 1 to %d", drop->count, DROP_TTLS_MAX);
+
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         err = channel_check(drop->rows[i].channel, why);
@@ -235,6 +252,7 @@ static enum err check_drop_senders(const struct command_drop_senders *drop, stru
     if (drop->users_count == 0 || drop->users_count > DROP_SENDERS_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "a command drops %u senders: must be 1 to %d", drop->users_count,
                        DROP_SENDERS_MAX);
+
     enum err err = check_users(drop->users, drop->users_count, why);
     return err == OK ? channel_check(drop->channel, why) : err;
 }
@@ -248,10 +266,12 @@ static enum err check_proof(const struct command_proof *proof, struct why *why)
     return OK;
 }
 
+/* Validates everything of a command except its encoded size. */
 static enum err check_form(const struct command *command, struct why *why)
 {
     if ((command->flags & ~flags_of_kind(command->kind)) != 0)
         return why_set(why, ERR_BAD_PARAMETER, "invalid flags %#x for command %u", command->flags, command->kind);
+
     switch (command->kind) {
     case COMMAND_APPEND:
         return check_append(command, why);
@@ -294,12 +314,15 @@ static void one_message(struct codec *codec, struct message_body *message)
     fields_codec(codec, message_fields(message));
 }
 
+/* Writes or reads the messages of one channel. messages_max is how many messages the command may still have. */
 static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
     codec_channel(codec, &part->channel, false);
     codec_bool(codec, &part->has_expected_last_seq);
     if (part->has_expected_last_seq)
         CODEC_NUMBERS(codec, &part->expected_last_seq);
+
+    /* One byte says which of the other optional fields the part has. */
     uint8_t more =
         (uint8_t)(part->has_expected_delete_version | (part->originals != NULL) << 1 | part->expects_message << 2);
     codec_u8(codec, &more, 7);
@@ -310,7 +333,10 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
     }
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
+
     CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);
+
+    /* The originals have no count of their own: there is one for each message. */
     if (has_originals && codec_is_reading(codec) && !codec->in.failed)
         part->originals = arena_zero(codec->arena, part->messages_count * sizeof(*part->originals));
     for (uint32_t i = 0; has_originals && i < part->messages_count && !codec->in.failed; i++)
@@ -325,6 +351,7 @@ static void append_fields(struct codec *codec, struct command_append *append)
     codec_count(codec, &append->parts_count, ENTRY_MESSAGES_MAX);
     if (codec_is_reading(codec))
         append->parts = arena_zero(codec->arena, append->parts_count * sizeof(*append->parts));
+
     for (uint32_t i = 0; i < append->parts_count && !codec->in.failed; i++) {
         part_fields(codec, (struct command_part *)&append->parts[i], left);
         left -= append->parts[i].messages_count;
@@ -336,6 +363,7 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
     codec_channel(codec, &delete_->channel, false);
     codec_ranges(codec, &delete_->ranges, &delete_->ranges_count, DELETE_RANGES_MAX);
     fields_codec(codec, delete_origin_fields(&delete_->origin));
+
     struct command_limits *limits = &delete_->planned_for;
     if (is_planned)
         CODEC_NUMBERS(codec, &limits->messages, &limits->bytes, &limits->max_age_ms, &limits->max_messages,
@@ -389,6 +417,7 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
     consumer_fields(codec, &command->stated);
     CODEC_NUMBERS(codec, &command->since_index);
     codec_bool(codec, &removes);
+
     if (!codec_is_reading(codec))
         return;
     if (removes)
@@ -407,6 +436,7 @@ static void edit_fields(struct codec *codec, struct command_edit *edit)
     fields_codec(codec, delete_origin_fields(&edit->origin));
 }
 
+/* Writes or reads the body of a command, whose kind and flags must be set. */
 static void body_fields(struct codec *codec, struct command *command)
 {
     struct command_set_retention *limits = &command->set_retention;
@@ -467,6 +497,7 @@ static void body_fields(struct codec *codec, struct command *command)
 
 /* ---- encode --------------------------------------------------------------------------------- */
 
+/* Appends space for the header, which the caller fills in, and then the body. */
 static void put_command(struct buf *buf, const struct command *command)
 {
     (void)buf_extend(buf, COMMAND_HEADER_BYTES);
@@ -488,6 +519,7 @@ enum err command_check(const struct command *command, struct why *why)
     enum err err = check_form(command, why);
     if (err != OK)
         return err;
+
     size_t size = command_size(command);
     if (size > COMMAND_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a command has %zu bytes: at most %d are allowed", size, COMMAND_MAX_BYTES);
@@ -497,14 +529,18 @@ enum err command_check(const struct command *command, struct why *why)
 struct blob *command_encode(const struct command *command)
 {
     assert(check_form(command, NULL) == OK);
+
     struct buf buf = BUF_INIT;
     put_command(&buf, command);
     assert(buf.len <= COMMAND_MAX_BYTES);
+
+    /* Set the checksum last, because it covers the rest of the header too. */
     buf.data[OFFSET_VERSION] = COMMAND_VERSION;
     buf.data[OFFSET_KIND] = command->kind;
     set_number(buf.data + OFFSET_FLAGS, command->flags, 2);
     set_number(buf.data + OFFSET_TIME, command->time_ms, 8);
     set_number(buf.data + OFFSET_CRC, checksum_of(buf_bytes(&buf)), 4);
+
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     return ret;
@@ -513,22 +549,27 @@ struct blob *command_encode(const struct command *command)
 void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
     assert(command_kind_of(blob_bytes(encoded)) != 0);
+
     struct header difference = header_of(encoded->data);
     set_number(encoded->data + OFFSET_TIME, time_ms, 8);
     struct header new = header_of(encoded->data);
     for (size_t i = 0; i < sizeof(new.bytes); i++)
         difference.bytes[i] ^= new.bytes[i];
+
+    /* Update the checksum from the bits that have changed, so that the body need not be read. */
     uint32_t crc = (uint32_t)get_number(encoded->data + OFFSET_CRC, 4);
     set_number(encoded->data + OFFSET_CRC, crc ^ crc_change(difference), 4);
 }
 
 /* ---- decode --------------------------------------------------------------------------------- */
 
+/* Validates the size, the header and the checksum of an encoded command. */
 static enum err check_header(struct bytes encoded, struct why *why)
 {
     if (encoded.len < COMMAND_HEADER_BYTES || encoded.len > COMMAND_MAX_BYTES)
         return why_set(why, ERR_BAD_FORMAT, "a command has %zu bytes: must be %d to %d", encoded.len,
                        COMMAND_HEADER_BYTES, COMMAND_MAX_BYTES);
+
     /* Check the version before the checksum, because another version may compute it differently. */
     uint8_t version = encoded.data[OFFSET_VERSION];
     if (version != COMMAND_VERSION)
@@ -536,6 +577,7 @@ static enum err check_header(struct bytes encoded, struct why *why)
                        version, COMMAND_VERSION);
     if (get_number(encoded.data + OFFSET_CRC, 4) != checksum_of(encoded))
         return why_set(why, ERR_BAD_FORMAT, "a command fails its checksum");
+
     uint8_t kind = encoded.data[OFFSET_KIND];
     if (kind < COMMAND_APPEND || kind > COMMAND_KIND_LAST)
         return why_set(why, ERR_WRONG_FORMAT, "a command of kind %u, which this build does not know: upgrade this node",
@@ -552,19 +594,24 @@ enum err command_decode(struct bytes encoded, struct arena *arena, struct comman
     enum err err = check_header(encoded, why);
     if (err != OK)
         return err;
+
     struct command command = {.kind = encoded.data[OFFSET_KIND]};
     command.flags = (uint16_t)get_number(encoded.data + OFFSET_FLAGS, 2);
     command.time_ms = get_number(encoded.data + OFFSET_TIME, 8);
+
     struct codec codec =
         codec_reader(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES), arena);
     body_fields(&codec, &command);
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "a command of kind %u has an invalid body", command.kind);
+
+    /* The same checks apply as before encoding, but here a failure means that the data is invalid. */
     if (check_form(&command, why) != OK) {
         if (why != NULL)
             why->err = ERR_BAD_FORMAT;
         return ERR_BAD_FORMAT;
     }
+
     *ret = command;
     return OK;
 }

@@ -142,8 +142,8 @@ struct command_dedup_generation {
 
 struct command_raise_floor {
     uint64_t floor;
-    /* records of deletes that clients requested are kept from this log index on, even below the floor; 0: none is
-     * kept */
+    /* The records of deletes that clients have requested are kept from this log index on, even below the floor.
+     * 0: none is kept. */
     uint64_t keeps_from;
 };
 
@@ -199,7 +199,7 @@ struct command_forget {
     struct bytes foreign_consumers; /* for struct channel_trace */
 };
 
-/* Whether a prefix may remain of a channel that is forgotten: it must be true, and must not be the whole id. */
+/* Whether a prefix may remain of a channel that is forgotten. The id must begin with it, and must be longer. */
 static inline bool command_may_keep_prefix(struct channel channel, struct bytes prefix)
 {
     return prefix.len < channel.id.len && bytes_has_prefix(channel.id, prefix);

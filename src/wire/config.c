@@ -8,10 +8,12 @@
 
 enum { OFFSET_CRC = 1, OFFSET_BODY = 5 };
 
+/* Whether the list is short enough, and has valid node ids in strictly ascending order. */
 static bool is_list_valid(const node_id *ids, uint8_t count)
 {
     if (count > RAFT_MEMBERS_MAX)
         return false;
+
     node_id before = 0;
     for (uint8_t i = 0; i < count; i++) {
         if (ids[i] <= before || ids[i] > WIRE_NODE_ID_MAX)
@@ -47,11 +49,14 @@ static void config_fields(struct codec *codec, struct raft_config *config)
 void wire_config_encode(struct buf *buf, const struct raft_config *config)
 {
     assert(wire_config_is_valid(config));
+
     size_t begin = buf->len;
     buf_put_u8(buf, WIRE_CONFIG_VERSION);
     buf_put_le32(buf, 0);
     struct codec codec = codec_writer(buf);
     config_fields(&codec, (struct raft_config *)config);
+
+    /* Fill in the checksum, for which the header has left space. */
     size_t body = begin + OFFSET_BODY;
     buf_set_le32(buf, begin + OFFSET_CRC, crc32c(bytes_of(buf->data + body, buf->len - body)));
 }
@@ -72,16 +77,19 @@ enum err wire_config_decode(struct bytes bytes, struct raft_config *ret, struct 
     uint32_t crc = reader_le32(&reader);
     if (reader.failed)
         return why_set(why, ERR_BAD_FORMAT, "a configuration of %zu bytes is too short", bytes.len);
+
     if (version != WIRE_CONFIG_VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "a configuration has version %u, this build knows %d", version,
                        WIRE_CONFIG_VERSION);
     if (crc != crc32c(bytes_of(reader.at, reader_left(&reader))))
         return why_set(why, ERR_BAD_FORMAT, "a configuration fails its checksum");
+
     struct raft_config config = {0};
     struct codec codec = codec_reader(bytes_of(reader.at, reader_left(&reader)), NULL);
     config_fields(&codec, &config);
     if (!codec_is_done(&codec) || !wire_config_is_valid(&config))
         return why_set(why, ERR_BAD_FORMAT, "a configuration has invalid lists");
+
     *ret = config;
     return OK;
 }

@@ -7,6 +7,7 @@
 #include "wire/frame.h"
 #include "wire/limits.h"
 
+/* The most bytes of an encoded digest: slot, verdict, index and hash. */
 enum { DIGEST_BYTES_MAX = 2 + 1 + 10 + 16 };
 static_assert(2 + DIGESTS_MAX * DIGEST_BYTES_MAX <= WIRE_DIGESTS_MAX_BYTES,
               "DIGESTS_MAX digests must fit into a frame");
@@ -35,6 +36,7 @@ enum err digest_decode(struct bytes body, struct arena *arena, const struct wire
     const struct wire_digest *digests = NULL;
     uint32_t count = 0;
     CODEC_ARRAY(&codec, digests, count, DIGESTS_MAX, digest_fields);
+
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "invalid digests of %zu bytes", body.len);
     *ret_digests = digests;

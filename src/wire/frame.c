@@ -41,6 +41,7 @@ uint32_t frame_max_bytes(uint8_t kind)
     }
 }
 
+/* Returns the checksum of the frame that begins at `frame`. It covers all bytes except the checksum itself. */
 static uint32_t checksum_of(const uint8_t *frame, size_t body_len)
 {
     uint32_t crc = crc32c(bytes_of(frame, OFFSET_CRC));
@@ -51,10 +52,13 @@ size_t frame_begin(struct buf *buf, enum frame_kind kind)
 {
     size_t begin = buf->len;
     buf_put_le32(buf, FRAME_MAGIC);
+
     /* A HELLO gets the oldest version, so that every supported peer can read it. */
     bool is_hello = kind == FRAME_HELLO || kind == FRAME_HELLO_REPLY;
     buf_put_u8(buf, is_hello ? WIRE_VERSION_MIN : WIRE_VERSION_MAX);
     buf_put_u8(buf, (uint8_t)kind);
+
+    /* The flags are 0. frame_end fills in the length and the checksum. */
     buf_put_le16(buf, 0);
     buf_put_le32(buf, 0);
     buf_put_le32(buf, 0);
@@ -114,6 +118,7 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->trusted_ms = reader_le64(&reader);
     ret->last_backup_ms = reader_le64(&reader);
     ret->last_full_backup_ms = reader_le64(&reader);
+
     if (!reader_is_done(&reader))
         return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 48", body.len);
     return OK;
@@ -139,6 +144,8 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
 {
     if (reader->failed || bytes.len == 0)
         return;
+
+    /* Remove the bytes that have been parsed. */
     size_t left = reader->buf.len - reader->at;
     if (left == 0 && reader->buf.capacity > KEEP_BYTES) {
         buf_done(&reader->buf); /* release the memory of a large frame */
@@ -147,9 +154,11 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
         reader->buf.len = left;
     }
     reader->at = 0;
+
     buf_append_bytes(&reader->buf, bytes);
 }
 
+/* Validates the header of a received frame. len is the length that it announces for the body. */
 static enum err check_header(const struct frame_reader *reader, const struct frame *frame, uint32_t magic, uint32_t len,
                              struct why *why)
 {
@@ -158,11 +167,13 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     if (frame->version < WIRE_VERSION_MIN || frame->version > WIRE_VERSION_MAX)
         return why_set(why, ERR_WRONG_FORMAT, "a frame has version %u: must be %d to %d", frame->version,
                        WIRE_VERSION_MIN, WIRE_VERSION_MAX);
+
     uint32_t max = frame_max_bytes(frame->kind);
     if (max == 0)
         return why_set(why, ERR_WRONG_FORMAT, "a frame of unknown kind %u", frame->kind);
     if (frame->flags != 0)
         return why_set(why, ERR_WRONG_FORMAT, "a frame with unknown flags %#x", frame->flags);
+
     if (!reader->trusted && frame->kind != FRAME_HELLO && frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u before the handshake", frame->kind);
     if (len > max)
@@ -170,7 +181,8 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     return OK;
 }
 
-/* As frame_reader_next, but also returns without a frame when it has found one to skip. */
+/* Parses the frame at reader->at, like frame_reader_next. If the frame is too large (skip_above), sets skip_left and
+ * returns without a frame. */
 static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
     size_t len_left = reader->buf.len - reader->at;
@@ -178,6 +190,7 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         *ret_has = false;
         return OK;
     }
+
     struct bytes left = bytes_of(reader->buf.data + reader->at, len_left);
     struct reader header = reader_of(left);
     uint32_t magic = reader_le32(&header);
@@ -187,21 +200,26 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
     frame.flags = reader_le16(&header);
     uint32_t len = reader_le32(&header);
     uint32_t crc = reader_le32(&header);
+
     enum err err = check_header(reader, &frame, magic, len, why);
     if (err != OK) {
         reader->failed = true;
         return err;
     }
+
+    /* Wait for the rest of the body, unless the frame is to be skipped. */
     if (reader->skip_above != 0 && len > reader->skip_above)
         reader->skip_left = FRAME_HEADER_BYTES + (size_t)len;
     if (reader->skip_left > 0 || left.len - FRAME_HEADER_BYTES < len) {
         *ret_has = false;
         return OK;
     }
+
     if (checksum_of(left.data, len) != crc) {
         reader->failed = true;
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u fails its checksum", frame.kind);
     }
+
     frame.body = reader_bytes(&header, len);
     reader->at += FRAME_HEADER_BYTES + len;
     *ret = frame;
@@ -213,6 +231,8 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
 {
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
+
+    /* Discard what has arrived of a skipped frame, and then try the frame after it. */
     enum err err;
     do {
         size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);

@@ -34,21 +34,25 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_u16(codec, &hello->version_min, UINT16_MAX);
     codec_u16(codec, &hello->version_max, UINT16_MAX);
     codec_u8(codec, &hello->lane, HELLO_LANES - 1);
+
     CODEC_NUMBERS(codec, &hello->node, &hello->to, &hello->incarnation, &hello->boot);
     codec_fixed(codec, hello->nonce, sizeof(hello->nonce));
     codec_u32(codec, &hello->feature_level, UINT32_MAX);
     codec_u32(codec, &hello->slot_count, SLOTS_MAX);
     cluster_identity_fields(codec, &hello->identity);
+
     codec_block(codec, &hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES);
     codec_block(codec, &hello->peer_address, WIRE_ADDRESS_MAX_BYTES);
     codec_block(codec, &hello->http_address, WIRE_ADDRESS_MAX_BYTES);
     codec_block(codec, &hello->software, WIRE_SOFTWARE_MAX_BYTES);
     codec_block(codec, &hello->zone, WIRE_ZONE_MAX_BYTES);
     codec_block(codec, &hello->starts, HELLO_STARTS_MAX * HELLO_START_BYTES);
+
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
     codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
     codec_bool(codec, &hello->standing.is_living);
+
     codec_check(codec, is_valid(hello));
 }
 
@@ -73,9 +77,11 @@ void hello_encode(struct buf *buf, const struct hello *hello)
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply)
 {
     assert((reply->err == OK) == (reply->version != 0) && is_valid(&reply->hello));
+
     struct hello_reply cut = *reply;
     if (cut.text.len > WIRE_WHY_MAX_BYTES)
         cut.text.len = WIRE_WHY_MAX_BYTES;
+
     size_t begin = frame_begin(buf, FRAME_HELLO_REPLY);
     struct codec codec = codec_writer(buf);
     reply_fields(&codec, &cut);

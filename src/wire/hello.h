@@ -22,8 +22,8 @@ enum hello_lane {
 struct hello {
     uint16_t version_min, version_max; /* lowest and highest protocol version of the sender */
     uint8_t lane;                      /* enum hello_lane */
-    /* Ids of the sender (`node`) and of the expected receiver (`to`; 0: unknown). If the sender is blank, both ids are
-     * provisional. */
+    /* Ids of the sender (`node`) and of the expected receiver (`to`; 0: unknown). If the sender's data directory
+     * belongs to no cluster yet, both ids are provisional. */
     node_id node, to;
     char name[NAME_SIZE], to_name[NAME_SIZE]; /* their names; to_name may be empty */
     uint64_t incarnation;                     /* random number of the data directory */
@@ -38,7 +38,7 @@ struct hello {
     /* Borrowed: the sender's earlier starts, newest first. Each is given by the first HELLO_START_BYTES of its
      * nonce. */
     struct bytes starts;
-    struct cluster_standing standing; /* of the sender, now */
+    struct cluster_standing standing; /* the current stage of the sender's cluster */
 };
 
 struct hello_reply {

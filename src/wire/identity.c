@@ -54,7 +54,12 @@ static struct date date_of(uint64_t days)
 {
     enum { DAYS_BEFORE_1970 = 719468, ERA_DAYS = 146097 };
     uint64_t at = days + DAYS_BEFORE_1970, era = at / ERA_DAYS, day = at % ERA_DAYS;
+
+    /* An era is 400 years, after which the calendar repeats. Leaving out the leap days so far gives the year of the
+     * era. */
     uint64_t year = (day - day / 1460 + day / 36524 - day / 146096) / 365;
+
+    /* From March on, every five months have 153 days. Months 10 and 11 are January and February of the next year. */
     uint64_t of_year = day - (365 * year + year / 4 - year / 100), month = (5 * of_year + 2) / 153;
     return (struct date){.year = (unsigned)(year + era * 400 + (month >= 10)),
                          .month = (unsigned)(month < 10 ? month + 3 : month - 9),
@@ -65,9 +70,12 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
 {
     enum { DAY_MS = 86400000, DAYS_MAX = 2932896 /* 9999-12-31 */ };
     struct cluster_identity_text ret;
+
     size_t shown = sizeof(identity->id) / 2;
     for (size_t i = 0; i < shown; i++)
         (void)snprintf(ret.text + 2 * i, 3, "%02x", identity->id[i]);
+
+    /* The % operations change no value. They show the compiler that the text fits. */
     uint64_t days = identity->began_ms / DAY_MS;
     struct date date = date_of(MIN(days, DAYS_MAX));
     (void)snprintf(ret.text + 2 * shown, sizeof(ret.text) - 2 * shown, ", since %04u-%02u-%02u", date.year % 10000,
@@ -86,6 +94,7 @@ void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity 
     struct buf table = BUF_INIT;
     struct codec codec = codec_writer(buf);
     cluster_identity_fields(&codec, (struct cluster_identity *)identity);
+
     if (first->rows_count > 0)
         members_encode(&table, first);
     buf_put_block(buf, buf_bytes(&table));
@@ -99,10 +108,12 @@ enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *
     struct cluster_identity identity;
     struct members first = {0};
     struct bytes table;
+
     cluster_identity_fields(&codec, &identity);
     codec_block(&codec, &table, MEMBERS_MAX_BYTES);
     if (!codec_is_done(&codec) || cluster_identity_is_none(&identity))
         return why_set(why, ERR_BAD_FORMAT, "an invalid identity of the cluster, %zu bytes", row.len);
+
     enum err err = table.len == 0 ? OK : members_decode(table, &first, why);
     if (err == OK) {
         *ret = identity;

@@ -17,9 +17,10 @@ struct cluster_identity {
     uint64_t began_ms;                  /* since 1970, by the clock of the first node */
 };
 
-/* What a node has to show when it meets a relative of its cluster (node/members/restored.c). */
+/* Two clusters are relatives if restores have made them from one cluster. When they meet, one of them must stop. The
+ * stage says how far a cluster has come, and helps to decide which one (node/members/restored.c). */
 enum cluster_stage {
-    CLUSTER_UNUSED,      /* blank, or restored and neither written to nor joined by another node */
+    CLUSTER_UNUSED,      /* an empty data directory, or restored and neither written to nor joined by another node */
     CLUSTER_STOPPED,     /* the node has stopped for a relative, or was turned away by one and is still alone */
     CLUSTER_ALONE,       /* restored and written to, but no other node has joined */
     CLUSTER_ESTABLISHED, /* any other cluster */

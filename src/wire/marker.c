@@ -29,6 +29,7 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
     struct reader reader = reader_of(bytes);
     struct marker marker = {0};
     struct raft_install *install = &marker.install;
+
     uint8_t version = reader_u8(&reader);
     install->kind = reader_u8(&reader);
     install->session = reader_le64(&reader);
@@ -39,6 +40,7 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
     install->target.index = reader_le64(&reader);
     install->config_pos.term = reader_le64(&reader);
     install->config_pos.index = reader_le64(&reader);
+
     bool is_good = version == VERSION && !reader.failed && install->session != 0 &&
                    (install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
     if (!is_good || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, NULL) != OK)

@@ -30,12 +30,14 @@ void members_operation_clear(struct members_operation *operation)
 void members_copy(const struct members *from, struct members *ret)
 {
     *ret = *from;
+
     ret->rows = alloc_array(from->rows_count + 1, sizeof(*ret->rows));
     ret->places = alloc_array(from->places_count + 1, sizeof(*ret->places));
     for (uint32_t i = 0; i < from->rows_count; i++)
         ret->rows[i] = from->rows[i];
     for (uint32_t i = 0; i < from->places_count; i++)
         ret->places[i] = from->places[i];
+
     const struct members_operation *operation = &from->operation;
     ret->operation.rows = alloc_array(operation->rows_count + 1, sizeof(*operation->rows));
     ret->operation.moves = alloc_array(operation->moves_count + 1, sizeof(*operation->moves));
@@ -60,6 +62,8 @@ struct members_row *members_find_named(const struct members *members, const char
         struct members_row *row = &members->rows[i];
         if (!members_is_live(row) || strcmp(row->name, name) != 0)
             continue;
+
+        /* A node that has been replaced keeps its row, with the same name, while it is leaving. */
         if (incarnation != 0 && row->incarnation == incarnation)
             return row;
         ret = ret == NULL || row->state != MEMBERS_LEAVING ? row : ret;
@@ -71,6 +75,8 @@ struct members_row *members_insert(struct members *members, node_id id)
 {
     assert(members->rows_count < MEMBERS_ROWS_MAX && members_find(members, id) == NULL);
     members->rows = alloc_resize(members->rows, members->rows_count + 1, sizeof(struct members_row));
+
+    /* Move the rows with higher ids up, to keep the order. */
     uint32_t at = members->rows_count++;
     for (; at > 0 && members->rows[at - 1].id > id; at--)
         members->rows[at] = members->rows[at - 1];
@@ -99,6 +105,7 @@ bool members_has(const struct members_place *place, node_id id)
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
+/* Writes or reads a string that must be safe to print: valid UTF-8 without control characters. */
 static void text_field(struct codec *codec, char *value, size_t size)
 {
     codec_string(codec, value, size);
@@ -113,9 +120,11 @@ static void row_fields(struct codec *codec, struct members_row *row)
     codec_bool(codec, &row->learner);
     CODEC_NUMBERS(codec, &row->incarnation);
     codec_u32(codec, &row->feature_level, UINT32_MAX);
+
     text_field(codec, row->address, sizeof(row->address));
     text_field(codec, row->http_address, sizeof(row->http_address));
     text_field(codec, row->zone, sizeof(row->zone));
+
     codec_string(codec, row->name, sizeof(row->name));
     codec_check(codec, row->name[0] == 0 || name_is_valid(bytes_of_string(row->name)));
 }
@@ -127,6 +136,7 @@ static void place_fields(struct codec *codec, struct members_place *place)
         codec_u64(codec, &place->ids[i], WIRE_NODE_ID_MAX);
 }
 
+/* Writes or reads the state that a member had before an operation. */
 static void was_fields(struct codec *codec, struct members_was *was)
 {
     codec_u64(codec, &was->id, WIRE_NODE_ID_MAX);
@@ -134,6 +144,7 @@ static void was_fields(struct codec *codec, struct members_was *was)
     codec_bool(codec, &was->learner);
 }
 
+/* Writes or reads the placement that a slot had before an operation. */
 static void moved_fields(struct codec *codec, struct members_moved *moved)
 {
     codec_u32(codec, &moved->slot, SLOTS_MAX - 1);
@@ -145,12 +156,14 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
     codec_u8(codec, &operation->state, MEMBERS_OPERATION_CANCELLED);
     if (operation->state == MEMBERS_OPERATION_NONE)
         return;
+
     codec_u8(codec, &operation->what, UINT8_MAX);
     CODEC_NUMBERS(codec, &operation->revision);
     codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);
     codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
+
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, was_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, moved_fields);
 }
@@ -161,6 +174,7 @@ static void members_fields(struct codec *codec, struct members *members)
     codec_u32(codec, &members->feature_level, UINT32_MAX);
     CODEC_ARRAY(codec, members->rows, members->rows_count, MEMBERS_ROWS_MAX, row_fields);
     CODEC_ARRAY(codec, members->places, members->places_count, SLOTS_MAX, place_fields);
+
     operation_fields(codec, &members->operation);
     codec_u32(codec, &members->earlier_count, MEMBERS_EARLIER_MAX);
     for (uint32_t i = 0; i < members->earlier_count; i++)
@@ -169,6 +183,7 @@ static void members_fields(struct codec *codec, struct members *members)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
+/* Whether the rows have valid states and ascending ids, and the number of live members is within its limits. */
 static bool are_rows_valid(const struct members *members)
 {
     uint32_t live = 0;
@@ -181,6 +196,7 @@ static bool are_rows_valid(const struct members *members)
     return live > 0 && live <= MEMBERS_LIVE_MAX;
 }
 
+/* Whether a slot is placed on at least one node, and only on known nodes, in ascending order. */
 static bool is_place_valid(const struct members *members, const struct members_place *place)
 {
     for (uint8_t i = 0; i < place->count; i++)
@@ -189,6 +205,7 @@ static bool is_place_valid(const struct members *members, const struct members_p
     return place->count > 0;
 }
 
+/* Whether the rows and the moves of an operation are in ascending order, and name only known nodes and slots. */
 static bool is_operation_valid(const struct members *members, const struct members_operation *operation)
 {
     for (uint32_t i = 0; i < operation->rows_count; i++) {
@@ -196,6 +213,7 @@ static bool is_operation_valid(const struct members *members, const struct membe
         if (id <= (i == 0 ? 0 : operation->rows[i - 1].id) || members_find(members, id) == NULL)
             return false;
     }
+
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];
         if ((i > 0 && moved->slot <= moved[-1].slot) || moved->slot >= members->places_count ||
@@ -209,9 +227,12 @@ static bool is_valid(const struct members *members)
 {
     if (members->replica_count == 0 || !are_rows_valid(members) || !is_operation_valid(members, &members->operation))
         return false;
+
     for (uint32_t i = 0; i < members->places_count; i++)
         if (!is_place_valid(members, &members->places[i]))
             return false;
+
+    /* An earlier operation is kept without its rows and moves. */
     for (uint32_t i = 0; i < members->earlier_count; i++) {
         const struct members_operation *operation = &members->earlier[i];
         if (operation->state == MEMBERS_OPERATION_NONE || operation->rows_count > 0 || operation->moves_count > 0)
@@ -233,6 +254,8 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     if (bytes.len > 0 && bytes.data[0] != MEMBERS_VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "a member table has version %u, this build knows %d", bytes.data[0],
                        MEMBERS_VERSION);
+
+    /* Decode into an arena, and copy the table only if it is valid. So a failure leaves nothing else to free. */
     struct arena arena;
     arena_init(&arena);
     struct codec codec = codec_reader(bytes, &arena);
@@ -241,11 +264,13 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     codec_check(&codec, bytes.len <= MEMBERS_MAX_BYTES);
     struct members members = {0};
     members_fields(&codec, &members);
+
     bool is_done = codec_is_done(&codec) && is_valid(&members);
     for (uint32_t i = 0; i < members.earlier_count; i++) {
         members.earlier[i].rows = NULL; /* these empty arrays point into the arena, which is freed below */
         members.earlier[i].moves = NULL;
     }
+
     if (is_done)
         members_copy(&members, ret);
     arena_done(&arena);

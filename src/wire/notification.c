@@ -17,6 +17,8 @@ static void slot_fields(struct codec *codec, struct wire_slot_notification *noti
     codec_check(codec, notification->after <= notification->through);
     codec_bool(codec, &notification->is_listed);
     CODEC_ARRAY(codec, notification->changes, notification->changes_count, NOTIFICATION_CHANGES_MAX, change_fields);
+
+    /* The changes must be in log order, and within the range of the notification. */
     for (uint32_t i = 0; i < notification->changes_count; i++) {
         raft_index index = notification->changes[i].index;
         codec_check(codec, notification->after < index && index <= notification->through);

@@ -35,6 +35,7 @@ enum {
     ENTRY_HEAD_MAX = 1 + VARINT_MAX + 5
 };
 
+/* Log indexes are below this limit, because a message id has only so many bits for the index. */
 static const raft_index INDEX_LIMIT = (raft_index)1 << MESSAGE_ID_INDEX_BITS;
 
 /* ---- fields --------------------------------------------------------------------------------- */
@@ -56,6 +57,7 @@ static bool has_install(const struct raft_install *install)
            has_pos(install->config_pos) || has_config(&install->config);
 }
 
+/* Returns the mask of the optional fields that are not zero, and so must be encoded. */
 static uint16_t fields_of(const struct raft_packet *packet)
 {
     uint16_t ret = 0;
@@ -74,6 +76,7 @@ static uint16_t fields_of(const struct raft_packet *packet)
     return ret;
 }
 
+/* The state of encoding or decoding the packets of one frame. */
 struct packet_codec {
     struct codec codec;
     uint32_t entries_left; /* entries that the frame may still contain */
@@ -85,6 +88,8 @@ static void pos_fields(struct codec *codec, struct raft_pos *pos)
     CODEC_NUMBERS(codec, &pos->term, &pos->index);
 }
 
+/* Decodes a configuration, unless the codec has already failed. Keeps the error, so that packet_in_decode can tell
+ * an unknown version from damage. */
 static void read_config(struct packet_codec *packets, struct bytes encoded, struct raft_config *ret)
 {
     if (!packets->codec.in.failed) {
@@ -100,10 +105,12 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     CODEC_NUMBERS(codec, &install->base);
     pos_fields(codec, &install->target);
     pos_fields(codec, &install->config_pos);
+
     bool has = has_config(&install->config);
     codec_bool(codec, &has);
     if (!has)
         return;
+
     struct buf encoded = BUF_INIT;
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, &install->config);
@@ -114,50 +121,61 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     buf_done(&encoded);
 }
 
+/* Encodes one entry. term_before is the term of the entry before it. */
 static void write_entry(struct codec *codec, const struct raft_entry *entry, raft_term term_before)
 {
     assert(entry->kind >= RAFT_ENTRY_EMPTY && entry->kind <= RAFT_ENTRY_CONFIG);
     assert(entry->pos.term >= term_before && entry->pos.term > 0);
     assert(entry->pos.index < INDEX_LIMIT);
+
     buf_put_u8(codec->out, entry->kind);
     buf_put_varint(codec->out, entry->pos.term - term_before);
     if (entry->payload != NULL || entry->kind != RAFT_ENTRY_CONFIG) {
         buf_put_block(codec->out, entry->payload != NULL ? blob_bytes(entry->payload) : BYTES_NONE);
         return;
     }
+
+    /* A CONFIG entry without a payload gets one, made from its configuration. */
     assert(entry->config != NULL);
     struct blob *payload = wire_config_blob(entry->config);
     buf_put_block(codec->out, blob_bytes(payload));
     blob_unref(payload);
 }
 
+/* Decodes the entry that follows the one at `before`. *ret gets a copy of the payload, which packet_in_done
+ * releases. */
 static void read_entry(struct packet_codec *packets, struct raft_pos before, struct raft_entry *ret)
 {
     struct codec *codec = &packets->codec;
     struct bytes payload;
     uint64_t step;
+
     codec_u8(codec, &ret->kind, RAFT_ENTRY_CONFIG);
     codec_u64(codec, &step, UINT64_MAX - before.term);
     codec_block(codec, &payload, COMMAND_MAX_BYTES);
     ret->pos = (struct raft_pos){before.term + step, before.index + 1};
     codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0);
+
     if (ret->kind == RAFT_ENTRY_CONFIG) {
         struct raft_config *config = arena_zero(codec->arena, sizeof(*config));
         read_config(packets, payload, config);
         ret->config = config;
     }
+
     if (codec->in.failed || payload.len == 0)
         return;
     ret->payload = blob_copy(payload);
     ret->size_bytes = (uint32_t)payload.len;
 }
 
+/* Writes or reads the entries of an APPEND. The first one follows packet->pos. */
 static void entries_fields(struct packet_codec *packets, struct raft_packet *packet)
 {
     struct codec *codec = &packets->codec;
     uint32_t count = packet->entries_count, left = packets->entries_left;
     codec_count(codec, &count, MIN(left, WIRE_PACKET_ENTRIES_MAX));
     codec_check(codec, count > 0 && packet->pos.index <= INDEX_LIMIT - 1 - count);
+
     struct raft_pos before = packet->pos;
     if (!codec_is_reading(codec)) {
         for (uint32_t i = 0; i < count; i++) {
@@ -167,12 +185,16 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
         }
         return;
     }
+
     if (codec->in.failed)
         return;
     struct raft_entry *entries = arena_zero(codec->arena, count * sizeof(*entries));
+
+    /* Attach the entries before they are read, so that packet_in_done releases their payloads after a failure too. */
     packet->entries = entries;
     packet->entries_count = count;
     packets->entries_left -= count;
+
     for (uint32_t i = 0; i < count && !codec->in.failed; i++) {
         read_entry(packets, before, &entries[i]);
         before = entries[i].pos;
@@ -183,6 +205,8 @@ static void packet_fields(struct packet_codec *packets, struct raft_packet *pack
 {
     struct codec *codec = &packets->codec;
     uint16_t fields = codec_is_reading(codec) ? 0 : fields_of(packet);
+
+    /* All packets have these fields. */
     codec_u32(codec, &packet->slot, SLOTS_MAX - 1);
     codec_u8(codec, &packet->kind, RAFT_PACKET_KINDS - 1);
     codec_u16(codec, &fields, FIELD_ALL);
@@ -190,6 +214,7 @@ static void packet_fields(struct packet_codec *packets, struct raft_packet *pack
     codec_u64(codec, &packet->to, WIRE_NODE_ID_MAX);
     codec_check(codec, packet->kind != 0 && packet->from != 0 && packet->to != 0);
     CODEC_NUMBERS(codec, &packet->from_boot, &packet->term);
+
     if (fields & FIELD_FLAGS)
         codec_u16(codec, &packet->flags, RAFT_FLAGS_ALL);
     if (fields & FIELD_TO_BOOT)
@@ -238,6 +263,8 @@ void packet_out_begin(struct packet_out *out, struct buf *buf, enum frame_kind k
     *out = (struct packet_out){.buf = buf, .max_bytes = frame_max_bytes((uint8_t)kind)};
     out->begin = frame_begin(buf, kind);
     out->count_at = buf->len;
+
+    /* packet_out_end fills in the number of packets. */
     buf_put_le16(buf, 0);
 }
 
@@ -249,10 +276,12 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->to > 0 && packet->to <= WIRE_NODE_ID_MAX);
     assert(packet->entries_count <= WIRE_PACKET_ENTRIES_MAX);
     assert(packet->entries_count == 0 || packet->entries != NULL);
+
     size_t used = out->buf->len - out->begin - FRAME_HEADER_BYTES;
     if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX ||
         used + packet_max_bytes(packet) > out->max_bytes)
         return false;
+
     struct packet_codec packets = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     packet_fields(&packets, (struct raft_packet *)packet);
     out->count++;
@@ -285,22 +314,27 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     arena_init(&in.arena);
     struct packet_codec packets = {.codec = codec_reader(body, &in.arena), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     struct codec *codec = &packets.codec;
+
+    /* Compare the count with the bytes that are left before any memory is allocated for it. */
     uint32_t count = reader_le16(&codec->in), at = 0;
     codec_check(codec, count <= WIRE_PACKETS_MAX && count <= reader_left(&codec->in) / PACKET_BYTES_MIN);
     if (!codec->in.failed) {
         in.packets = arena_zero(&in.arena, count * sizeof(*in.packets));
         in.packets_count = count;
     }
+
     while (at < in.packets_count && !codec->in.failed) {
         struct raft_packet *packet = &in.packets[at++];
         packet_fields(&packets, packet);
         packet->first = packet->entries_count > 0 ? packet->pos.index + 1 : 1;
         packet->last = packet->entries_count > 0 ? packet->pos.index + packet->entries_count : 0;
     }
+
     if (codec_is_done(codec)) {
         *ret = in;
         return OK;
     }
+
     packet_in_done(&in);
     if (packets.config_err == ERR_WRONG_FORMAT)
         return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", at, count);

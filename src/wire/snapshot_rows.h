@@ -5,14 +5,14 @@
 
 #include <stdint.h>
 
-/* Which rows there are. */
+/* Says which rows of which slot the backup has. */
 struct snapshot_scope {
     uint32_t slot, slot_count;
     uint64_t index; /* of the last log entry that the rows reflect */
     uint64_t since; /* the messages that were neither stored nor edited after this log index are left out; 0: none is */
 };
 
-/* What they add up to. */
+/* The totals of those rows. */
 struct snapshot_counts {
     uint64_t messages, channels;
     uint64_t hash; /* the sum of the hashes of the encoded rows */
