@@ -17,10 +17,11 @@ size_t call_max_body_bytes(void)
 }
 
 /* Whether the request id and the trace id are valid or empty. */
-static bool is_origin(const struct call_request *request)
+static bool has_valid_origin(const struct call_request *request)
 {
-    return (request->request_id.len == 0 || origin_is_id(request->request_id)) &&
-           (request->trace_id.len == 0 || origin_is_trace(request->trace_id));
+    if (request->request_id.len > 0 && !origin_is_id(request->request_id))
+        return false;
+    return request->trace_id.len == 0 || origin_is_trace(request->trace_id);
 }
 
 static void request_fields(struct codec *codec, struct call_request *request)
@@ -34,7 +35,7 @@ static void request_fields(struct codec *codec, struct call_request *request)
     codec_block(codec, &request->body, call_max_body_bytes());
     codec_block(codec, &request->request_id, ORIGIN_ID_MAX_BYTES);
     codec_block(codec, &request->trace_id, ORIGIN_TRACE_BYTES);
-    codec_check(codec, is_origin(request));
+    codec_check(codec, has_valid_origin(request));
 }
 
 void call_encode_request(struct buf *buf, const struct call_request *request)
@@ -42,7 +43,7 @@ void call_encode_request(struct buf *buf, const struct call_request *request)
     assert(request->kind != 0);
     assert(request->slot < SLOTS_MAX && request->hops <= WIRE_HOPS_MAX);
     assert(request->body.len <= call_max_body_bytes());
-    assert(is_origin(request));
+    assert(has_valid_origin(request));
 
     size_t begin = frame_begin(buf, FRAME_REQUEST);
     struct codec codec = codec_writer(buf);

@@ -7,6 +7,8 @@
  * of another session or with a wrong cursor. */
 #include "wire/chunk.h"
 
+#include <inttypes.h>
+
 #include "base/channel.h"
 #include "base/codec.h"
 #include "base/crc.h"
@@ -156,8 +158,8 @@ bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row)
 
     /* The size is an upper bound: the family, and two lengths of at most 10 bytes each. */
     size_t size = 1 + 10 + row->key.len + 10 + row->value.len;
-    if (out->head.rows.count > 0 &&
-        (out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES))
+    bool is_full = out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES;
+    if (is_full && !chunk_out_is_empty(out))
         return false;
 
     struct codec codec = codec_writer(&out->rows);
@@ -215,8 +217,8 @@ enum err chunk_decode(struct bytes body, struct chunk *ret, struct why *why)
         return why_set(why, ERR_BAD_FORMAT, "an invalid INSTALL frame of kind %u", chunk.kind);
 
     if (chunk.kind == CHUNK_ROWS && chunk.rows.crc32c != checksum_of(&chunk))
-        return why_set(why, ERR_CORRUPT, "chunk %llu of session %llu has a bad checksum",
-                       (unsigned long long)chunk.rows.number, (unsigned long long)chunk.session);
+        return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of session %" PRIu64 " has a bad checksum",
+                       chunk.rows.number, chunk.session);
 
     *ret = chunk;
     return OK;

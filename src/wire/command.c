@@ -6,6 +6,7 @@
  * it from the old and the new header, without reading the body. */
 #include "wire/command.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/codec.h"
@@ -103,8 +104,7 @@ static enum err check_original(const struct command *command, const struct comma
     if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
         return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq or an import position");
     if (original->end_seq != 0 && (original->seq == 0 || original->seq > original->end_seq))
-        return why_set(why, ERR_BAD_PARAMETER, "invalid hole %llu-%llu", (unsigned long long)original->seq,
-                       (unsigned long long)original->end_seq);
+        return why_set(why, ERR_BAD_PARAMETER, "invalid hole %" PRIu64 "-%" PRIu64, original->seq, original->end_seq);
     return fields_check(original_fields(original), why);
 }
 
@@ -126,8 +126,8 @@ static enum err check_append(const struct command *command, struct why *why)
 
         messages += part->messages_count;
         if (part->messages_count == 0 || messages > ENTRY_MESSAGES_MAX)
-            return why_set(why, ERR_BAD_PARAMETER, "an append has %llu messages: must be 1 to %d",
-                           (unsigned long long)messages, ENTRY_MESSAGES_MAX);
+            return why_set(why, ERR_BAD_PARAMETER, "an append has %" PRIu64 " messages: must be 1 to %d", messages,
+                           ENTRY_MESSAGES_MAX);
 
         for (uint32_t k = 0; k < part->messages_count && err == OK; k++)
             err = fields_check(message_fields(&part->messages[k]), why);
@@ -146,11 +146,12 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
         return why_set(why, ERR_BAD_PARAMETER, "a delete has %u ranges: must be 1 to %d", count, DELETE_RANGES_MAX);
     for (uint32_t i = 0; i < count; i++) {
         if (ranges[i].start == 0 || ranges[i].end < ranges[i].start)
-            return why_set(why, ERR_BAD_PARAMETER, "invalid range %llu-%llu", (unsigned long long)ranges[i].start,
-                           (unsigned long long)ranges[i].end);
+            return why_set(why, ERR_BAD_PARAMETER, "invalid range %" PRIu64 "-%" PRIu64, ranges[i].start,
+                           ranges[i].end);
         if (i > 0 && (ranges[i].start <= ranges[i - 1].end || ranges[i].start - ranges[i - 1].end < 2))
-            return why_set(why, ERR_BAD_PARAMETER, "range %llu-%llu is not in order, or not merged with the one before",
-                           (unsigned long long)ranges[i].start, (unsigned long long)ranges[i].end);
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "range %" PRIu64 "-%" PRIu64 " is not in order, or not merged with the one before",
+                           ranges[i].start, ranges[i].end);
     }
     return OK;
 }
@@ -159,8 +160,9 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
  * only the state machine sets it, when it applies an edit. */
 static enum err check_origin(const struct delete_origin *origin, struct why *why)
 {
-    return delete_is_edit(origin) ? why_set(why, ERR_BAD_PARAMETER, "a command has a 'replaced_version'")
-                                  : fields_check(delete_origin_fields(origin), why);
+    if (delete_is_edit(origin))
+        return why_set(why, ERR_BAD_PARAMETER, "a command has a 'replaced_version'");
+    return fields_check(delete_origin_fields(origin), why);
 }
 
 static enum err check_edit(const struct command_edit *edit, struct why *why)
@@ -192,10 +194,10 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
 static enum err check_members(const struct command_members *command, struct why *why)
 {
     struct members table;
-    enum err err = members_decode(command->table, &table, why);
-    if (err == OK)
-        members_done(&table);
-    return err == OK ? OK : ERR_BAD_PARAMETER;
+    if (members_decode(command->table, &table, why) != OK)
+        return ERR_BAD_PARAMETER;
+    members_done(&table);
+    return OK;
 }
 
 static enum err check_delete_job(const struct command_delete_job *job, struct why *why)
@@ -207,7 +209,9 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     /* Every step names its job, except UNBLOCK, which lifts all blocks on a user. */
     if ((job->job.len == 0) != is_unblock || job->job.len > DELETE_TEXT_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", job->job.len);
-    if ((is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks)) && selection_count_users(&job->selection) != 1)
+
+    bool changes_block = is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks);
+    if (changes_block && selection_count_users(&job->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
 
     enum err err = selection_check(&job->selection, why);
@@ -294,8 +298,9 @@ static enum err check_form(const struct command *command, struct why *why)
     case COMMAND_EDIT:
         return check_edit(&command->edit, why);
     case COMMAND_RULES:
-        return command->rules.rules.revision == 0 ? why_set(why, ERR_BAD_PARAMETER, "rules without a revision")
-                                                  : retention_check_rules(&command->rules.rules, why);
+        if (command->rules.rules.revision == 0)
+            return why_set(why, ERR_BAD_PARAMETER, "rules without a revision");
+        return retention_check_rules(&command->rules.rules, why);
     case COMMAND_DROP_TTLS:
         return check_drop_ttls(&command->drop_ttls, why);
     case COMMAND_DROP_SENDERS:
@@ -314,6 +319,21 @@ static void one_message(struct codec *codec, struct message_body *message)
     fields_codec(codec, message_fields(message));
 }
 
+enum part_option { PART_DELETE_VERSION = 1, PART_ORIGINALS = 2, PART_EXPECTS_MESSAGE = 4, PART_ALL = 7 };
+
+/* Returns the bits of enum part_option that apply to the part. */
+static uint8_t options_of(const struct command_part *part)
+{
+    uint8_t options = 0;
+    if (part->has_expected_delete_version)
+        options |= PART_DELETE_VERSION;
+    if (part->originals != NULL)
+        options |= PART_ORIGINALS;
+    if (part->expects_message)
+        options |= PART_EXPECTS_MESSAGE;
+    return options;
+}
+
 /* Writes or reads the messages of one channel. messages_max is how many messages the command may still have. */
 static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
@@ -323,23 +343,24 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
         CODEC_NUMBERS(codec, &part->expected_last_seq);
 
     /* One byte says which of the other optional fields the part has. */
-    uint8_t more =
-        (uint8_t)(part->has_expected_delete_version | (part->originals != NULL) << 1 | part->expects_message << 2);
-    codec_u8(codec, &more, 7);
-    bool has_originals = (more & 2) != 0;
+    uint8_t options = options_of(part);
+    codec_u8(codec, &options, PART_ALL);
+    bool has_originals = (options & PART_ORIGINALS) != 0;
     if (codec_is_reading(codec)) {
-        part->has_expected_delete_version = (more & 1) != 0;
-        part->expects_message = (more & 4) != 0;
+        part->has_expected_delete_version = (options & PART_DELETE_VERSION) != 0;
+        part->expects_message = (options & PART_EXPECTS_MESSAGE) != 0;
     }
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
 
     CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);
+    if (!has_originals || codec->in.failed)
+        return;
 
     /* The originals have no count of their own: there is one for each message. */
-    if (has_originals && codec_is_reading(codec) && !codec->in.failed)
+    if (codec_is_reading(codec))
         part->originals = arena_zero(codec->arena, part->messages_count * sizeof(*part->originals));
-    for (uint32_t i = 0; has_originals && i < part->messages_count && !codec->in.failed; i++)
+    for (uint32_t i = 0; i < part->messages_count && !codec->in.failed; i++)
         fields_codec(codec, original_fields(&part->originals[i]));
 }
 

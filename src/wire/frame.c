@@ -13,7 +13,8 @@
 
 static const uint32_t FRAME_MAGIC = 0x4854454c; /* "LETH" */
 
-enum { OFFSET_CRC = 12, KEEP_BYTES = 1024 * 1024 };
+enum { OFFSET_KIND = 5, OFFSET_LENGTH = 8, OFFSET_CRC = 12 };
+enum { KEEP_BYTES = 1024 * 1024 }; /* a reader frees a larger buffer when it has parsed all of it */
 
 uint32_t frame_max_bytes(uint8_t kind)
 {
@@ -69,8 +70,8 @@ void frame_end(struct buf *buf, size_t begin)
 {
     assert(begin + FRAME_HEADER_BYTES <= buf->len);
     size_t len = buf->len - begin - FRAME_HEADER_BYTES;
-    assert(len <= frame_max_bytes(buf->data[begin + 5]));
-    buf_set_le32(buf, begin + 8, (uint32_t)len);
+    assert(len <= frame_max_bytes(buf->data[begin + OFFSET_KIND]));
+    buf_set_le32(buf, begin + OFFSET_LENGTH, (uint32_t)len);
     buf_set_le32(buf, begin + OFFSET_CRC, checksum_of(buf->data + begin, len));
 }
 

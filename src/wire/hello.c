@@ -15,18 +15,37 @@ static bool is_printable(struct bytes text, size_t max)
     return text.len <= max && utf8_is_valid(text) && !utf8_has_control(text);
 }
 
-static bool is_valid(const struct hello *hello)
+static bool has_valid_numbers(const struct hello *hello)
 {
-    return hello->version_min > 0 && hello->version_min <= hello->version_max && hello->lane >= HELLO_LANE_MAIN &&
-           hello->lane < HELLO_LANES && hello->node > 0 && hello->node <= WIRE_NODE_ID_MAX &&
-           hello->to <= WIRE_NODE_ID_MAX && hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX &&
-           name_is_valid(bytes_of_string(hello->name)) &&
-           (hello->to_name[0] == 0 || name_is_valid(bytes_of_string(hello->to_name))) && hello->cluster_id.len > 0 &&
-           is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
+    if (hello->version_min == 0 || hello->version_min > hello->version_max)
+        return false;
+    if (hello->lane < HELLO_LANE_MAIN || hello->lane >= HELLO_LANES)
+        return false;
+    if (hello->node == 0 || hello->node > WIRE_NODE_ID_MAX || hello->to > WIRE_NODE_ID_MAX)
+        return false;
+    return hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX;
+}
+
+static bool has_valid_texts(const struct hello *hello)
+{
+    if (!name_is_valid(bytes_of_string(hello->name)))
+        return false;
+    if (hello->to_name[0] != 0 && !name_is_valid(bytes_of_string(hello->to_name)))
+        return false;
+    if (hello->cluster_id.len == 0)
+        return false;
+
+    return is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
            is_printable(hello->peer_address, WIRE_ADDRESS_MAX_BYTES) &&
            is_printable(hello->http_address, WIRE_ADDRESS_MAX_BYTES) &&
-           is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) && is_printable(hello->zone, WIRE_ZONE_MAX_BYTES) &&
-           hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
+           is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) && is_printable(hello->zone, WIRE_ZONE_MAX_BYTES);
+}
+
+static bool is_valid(const struct hello *hello)
+{
+    if (!has_valid_numbers(hello) || !has_valid_texts(hello))
+        return false;
+    return hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
 static void hello_fields(struct codec *codec, struct hello *hello)
@@ -62,7 +81,7 @@ static void reply_fields(struct codec *codec, struct hello_reply *reply)
     codec_block(codec, &reply->text, WIRE_WHY_MAX_BYTES);
     codec_u16(codec, &reply->version, UINT16_MAX);
     hello_fields(codec, &reply->hello);
-    codec_check(codec, (reply->err == OK) == (reply->version != 0));
+    codec_check(codec, (reply->err == OK) == (reply->version != 0)); /* only a refusal has no version */
 }
 
 void hello_encode(struct buf *buf, const struct hello *hello)
@@ -113,6 +132,8 @@ enum err hello_decode_reply(struct bytes body, struct hello_reply *ret, struct w
 
 uint16_t hello_common_version(const struct hello *peer)
 {
-    uint16_t highest = peer->version_max < WIRE_VERSION_MAX ? peer->version_max : (uint16_t)WIRE_VERSION_MAX;
-    return highest >= peer->version_min && highest >= WIRE_VERSION_MIN ? highest : 0;
+    uint16_t highest = MIN(peer->version_max, (uint16_t)WIRE_VERSION_MAX);
+    if (highest < peer->version_min || highest < WIRE_VERSION_MIN)
+        return 0;
+    return highest;
 }

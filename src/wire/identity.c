@@ -42,7 +42,9 @@ uint64_t cluster_identity_history(const struct cluster_identity *identity)
 {
     struct reader reader = reader_of(bytes_of(identity->id, sizeof(identity->id)));
     uint64_t ret = reader_le64(&reader);
-    return ret != 0 || cluster_identity_is_none(identity) ? ret : 1;
+    if (ret == 0 && !cluster_identity_is_none(identity))
+        return 1; /* 0 is reserved for a missing identity */
+    return ret;
 }
 
 struct date {
@@ -114,10 +116,13 @@ enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *
     if (!codec_is_done(&codec) || cluster_identity_is_none(&identity))
         return why_set(why, ERR_BAD_FORMAT, "an invalid identity of the cluster, %zu bytes", row.len);
 
-    enum err err = table.len == 0 ? OK : members_decode(table, &first, why);
-    if (err == OK) {
-        *ret = identity;
-        *ret_first = first;
+    if (table.len > 0) {
+        enum err err = members_decode(table, &first, why);
+        if (err != OK)
+            return err;
     }
-    return err;
+
+    *ret = identity;
+    *ret_first = first;
+    return OK;
 }

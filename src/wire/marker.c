@@ -41,9 +41,9 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
     install->config_pos.term = reader_le64(&reader);
     install->config_pos.index = reader_le64(&reader);
 
-    bool is_good = version == VERSION && !reader.failed && install->session != 0 &&
-                   (install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
-    if (!is_good || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, NULL) != OK)
+    bool is_known_kind = install->kind == RAFT_DELTA || install->kind == RAFT_FULL;
+    bool is_valid = !reader.failed && version == VERSION && is_known_kind && install->session != 0;
+    if (!is_valid || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, NULL) != OK)
         return why_set(why, ERR_CORRUPT, "the marker of an unfinished install is damaged");
     *ret = marker;
     return OK;

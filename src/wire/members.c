@@ -62,11 +62,12 @@ struct members_row *members_find_named(const struct members *members, const char
         struct members_row *row = &members->rows[i];
         if (!members_is_live(row) || strcmp(row->name, name) != 0)
             continue;
-
-        /* A node that has been replaced keeps its row, with the same name, while it is leaving. */
         if (incarnation != 0 && row->incarnation == incarnation)
             return row;
-        ret = ret == NULL || row->state != MEMBERS_LEAVING ? row : ret;
+
+        /* A node that has been replaced keeps its row, with the same name, while it is leaving. */
+        if (ret == NULL || row->state != MEMBERS_LEAVING)
+            ret = row;
     }
     return ret;
 }
@@ -86,11 +87,12 @@ struct members_row *members_insert(struct members *members, node_id id)
 
 bool members_may_move(const struct members *table)
 {
-    bool ret =
-        table->operation.state == MEMBERS_OPERATION_RUNNING || table->operation.state == MEMBERS_OPERATION_CANCELLED;
+    if (table->operation.state == MEMBERS_OPERATION_RUNNING || table->operation.state == MEMBERS_OPERATION_CANCELLED)
+        return true;
     for (uint32_t i = 0; i < table->earlier_count; i++)
-        ret |= table->earlier[i].state == MEMBERS_OPERATION_RUNNING;
-    return ret;
+        if (table->earlier[i].state == MEMBERS_OPERATION_RUNNING)
+            return true;
+    return false;
 }
 
 bool members_is_live(const struct members_row *row)
@@ -187,10 +189,12 @@ static void members_fields(struct codec *codec, struct members *members)
 static bool are_rows_valid(const struct members *members)
 {
     uint32_t live = 0;
+    node_id previous = 0;
     for (uint32_t i = 0; i < members->rows_count; i++) {
         const struct members_row *row = &members->rows[i];
-        if (row->state < MEMBERS_ACTIVE || row->id <= (i == 0 ? 0 : row[-1].id))
+        if (row->state < MEMBERS_ACTIVE || row->id <= previous)
             return false;
+        previous = row->id;
         live += members_is_live(row);
     }
     return live > 0 && live <= MEMBERS_LIVE_MAX;
@@ -199,25 +203,32 @@ static bool are_rows_valid(const struct members *members)
 /* Whether a slot is placed on at least one node, and only on known nodes, in ascending order. */
 static bool is_place_valid(const struct members *members, const struct members_place *place)
 {
-    for (uint8_t i = 0; i < place->count; i++)
-        if (place->ids[i] <= (i == 0 ? 0 : place->ids[i - 1]) || members_find(members, place->ids[i]) == NULL)
+    node_id previous = 0;
+    for (uint8_t i = 0; i < place->count; i++) {
+        node_id id = place->ids[i];
+        if (id <= previous || members_find(members, id) == NULL)
             return false;
+        previous = id;
+    }
     return place->count > 0;
 }
 
 /* Whether the rows and the moves of an operation are in ascending order, and name only known nodes and slots. */
 static bool is_operation_valid(const struct members *members, const struct members_operation *operation)
 {
+    node_id previous = 0;
     for (uint32_t i = 0; i < operation->rows_count; i++) {
         node_id id = operation->rows[i].id;
-        if (id <= (i == 0 ? 0 : operation->rows[i - 1].id) || members_find(members, id) == NULL)
+        if (id <= previous || members_find(members, id) == NULL)
             return false;
+        previous = id;
     }
 
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];
-        if ((i > 0 && moved->slot <= moved[-1].slot) || moved->slot >= members->places_count ||
-            !is_place_valid(members, &moved->from))
+        if (i > 0 && moved->slot <= operation->moves[i - 1].slot)
+            return false;
+        if (moved->slot >= members->places_count || !is_place_valid(members, &moved->from))
             return false;
     }
     return true;
@@ -265,14 +276,16 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     struct members members = {0};
     members_fields(&codec, &members);
 
-    bool is_done = codec_is_done(&codec) && is_valid(&members);
+    bool is_good = codec_is_done(&codec) && is_valid(&members);
     for (uint32_t i = 0; i < members.earlier_count; i++) {
         members.earlier[i].rows = NULL; /* these empty arrays point into the arena, which is freed below */
         members.earlier[i].moves = NULL;
     }
 
-    if (is_done)
+    if (is_good)
         members_copy(&members, ret);
     arena_done(&arena);
-    return is_done ? OK : why_set(why, ERR_BAD_FORMAT, "an invalid member table of %zu bytes", bytes.len);
+    if (!is_good)
+        return why_set(why, ERR_BAD_FORMAT, "an invalid member table of %zu bytes", bytes.len);
+    return OK;
 }

@@ -47,8 +47,8 @@ static bool has_pos(struct raft_pos pos)
 
 static bool has_config(const struct raft_config *config)
 {
-    return (config->voters_count | config->voters_old_count | config->learners_count | config->learners_next_count) !=
-           0;
+    return config->voters_count > 0 || config->voters_old_count > 0 || config->learners_count > 0 ||
+           config->learners_next_count > 0;
 }
 
 static bool has_install(const struct raft_install *install)
@@ -106,9 +106,9 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     pos_fields(codec, &install->target);
     pos_fields(codec, &install->config_pos);
 
-    bool has = has_config(&install->config);
-    codec_bool(codec, &has);
-    if (!has)
+    bool is_config_present = has_config(&install->config);
+    codec_bool(codec, &is_config_present);
+    if (!is_config_present)
         return;
 
     struct buf encoded = BUF_INIT;
@@ -130,8 +130,12 @@ static void write_entry(struct codec *codec, const struct raft_entry *entry, raf
 
     buf_put_u8(codec->out, entry->kind);
     buf_put_varint(codec->out, entry->pos.term - term_before);
-    if (entry->payload != NULL || entry->kind != RAFT_ENTRY_CONFIG) {
-        buf_put_block(codec->out, entry->payload != NULL ? blob_bytes(entry->payload) : BYTES_NONE);
+    if (entry->payload != NULL) {
+        buf_put_block(codec->out, blob_bytes(entry->payload));
+        return;
+    }
+    if (entry->kind != RAFT_ENTRY_CONFIG) {
+        buf_put_block(codec->out, BYTES_NONE);
         return;
     }
 
@@ -148,12 +152,12 @@ static void read_entry(struct packet_codec *packets, struct raft_pos before, str
 {
     struct codec *codec = &packets->codec;
     struct bytes payload;
-    uint64_t step;
+    uint64_t term_increase;
 
     codec_u8(codec, &ret->kind, RAFT_ENTRY_CONFIG);
-    codec_u64(codec, &step, UINT64_MAX - before.term);
+    codec_u64(codec, &term_increase, UINT64_MAX - before.term);
     codec_block(codec, &payload, COMMAND_MAX_BYTES);
-    ret->pos = (struct raft_pos){before.term + step, before.index + 1};
+    ret->pos = (struct raft_pos){before.term + term_increase, before.index + 1};
     codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0);
 
     if (ret->kind == RAFT_ENTRY_CONFIG) {
@@ -278,8 +282,9 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count == 0 || packet->entries != NULL);
 
     size_t used = out->buf->len - out->begin - FRAME_HEADER_BYTES;
-    if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX ||
-        used + packet_max_bytes(packet) > out->max_bytes)
+    if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
+        return false;
+    if (used + packet_max_bytes(packet) > out->max_bytes)
         return false;
 
     struct packet_codec packets = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
@@ -326,8 +331,11 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     while (at < in.packets_count && !codec->in.failed) {
         struct raft_packet *packet = &in.packets[at++];
         packet_fields(&packets, packet);
-        packet->first = packet->entries_count > 0 ? packet->pos.index + 1 : 1;
-        packet->last = packet->entries_count > 0 ? packet->pos.index + packet->entries_count : 0;
+
+        /* first and last are not encoded. Without entries they are the empty range from 1 to 0. */
+        raft_index before = packet->entries_count > 0 ? packet->pos.index : 0;
+        packet->first = before + 1;
+        packet->last = before + packet->entries_count;
     }
 
     if (codec_is_done(codec)) {
