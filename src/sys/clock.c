@@ -61,7 +61,7 @@ static uint64_t days_of_year(uint64_t year)
     return is_leap ? 366 : 365;
 }
 
-/* month: 0 to 11 */
+/* Returns the number of days of a month. January is month 0. */
 static uint64_t days_of_month(uint64_t year, uint64_t month)
 {
     static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};

@@ -60,6 +60,8 @@ static _Thread_local volatile sig_atomic_t is_reporting;
 
 /* ---- the modules ------------------------------------------------------------------------------- */
 
+/* Searches the ELF notes of a segment for the GNU build id, and stores it in module as hex digits. A note is a
+ * header, a name and a value. The name and the value are padded to the alignment of the segment. */
 static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct loaded_module *module)
 {
     size_t padding = segment->p_align == 8 ? 7 : 3;
@@ -76,6 +78,7 @@ static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct 
     }
 }
 
+/* Adds the program or a library to process.modules. dl_iterate_phdr calls it for each of them. */
 static int add_module(struct dl_phdr_info *info, size_t size, void *arg)
 {
     (void)size;
@@ -100,6 +103,7 @@ static int add_module(struct dl_phdr_info *info, size_t size, void *arg)
     return process.modules_count == MODULES_MAX; /* true ends the iteration */
 }
 
+/* Returns the module whose code contains the address, or NULL. */
 static const struct loaded_module *module_at(uintptr_t address)
 {
     for (size_t i = 0; i < process.modules_count; i++)
@@ -124,12 +128,14 @@ static void put(struct crash_fields *fields, const char *text)
     fields->text[fields->len] = '\0';
 }
 
+/* Appends key, and then value with quotes if it needs them. */
 static void put_text(struct crash_fields *fields, const char *key, const char *value)
 {
     put(fields, key);
     put(fields, LOG_QUOTED(value));
 }
 
+/* Appends key, and then value in base 10 or 16. */
 static void put_number(struct crash_fields *fields, const char *key, uint64_t value, unsigned base)
 {
     char digits[24] = "";
@@ -142,6 +148,7 @@ static void put_number(struct crash_fields *fields, const char *key, uint64_t va
     put(fields, first);
 }
 
+/* Writes the first line of the report: the signal, the thread, the version, and the cause of an abort. */
 static void write_signal(const siginfo_t *info)
 {
     struct crash_fields fields = {0};
@@ -170,6 +177,7 @@ static void write_signal(const siginfo_t *info)
     log_write_crash("the process has crashed", fields.text);
 }
 
+/* Writes the line for one frame of the stack. */
 static void write_frame(unsigned number, uintptr_t address)
 {
     struct crash_fields fields = {0};
@@ -192,6 +200,8 @@ struct stack_walk {
     unsigned frames; /* written so far */
 };
 
+/* Writes one frame; _Unwind_Backtrace calls it for each. The frames of the signal handler come first, and are left
+ * out. They end at the frame that the signal has interrupted. */
 static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *arg)
 {
     struct stack_walk *walk = arg;
@@ -228,6 +238,7 @@ static bool undo_wrong_call(const siginfo_t *info, mcontext_t *registers)
 #endif
 }
 
+/* Writes the stack of the crashed thread. Leaves the registers in context as they were. */
 static void write_stack(const siginfo_t *info, ucontext_t *context)
 {
     struct stack_walk walk = {0};
@@ -251,6 +262,7 @@ static void take_signal(int number, struct sigaction action)
     (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
+/* Ends the process by the signal that is being reported. */
 static _Noreturn void end_process(void)
 {
     int number = atomic_load(&first_signal);
@@ -279,6 +291,7 @@ static void on_crash(int number, siginfo_t *info, void *context)
             pause();
     is_reporting = true;
 
+    /* Neither a closed nor a blocked stderr may keep the process from ending by the original signal. */
     take_signal(SIGPIPE, (struct sigaction){.sa_handler = SIG_IGN});
     take_signal(SIGALRM, (struct sigaction){.sa_handler = on_timeout, .sa_flags = SA_ONSTACK});
     alarm(CRASH_REPORT_S);

@@ -39,6 +39,7 @@ static struct failpoint *failpoint_find(const char *name)
     return NULL;
 }
 
+/* Prints the names of all failpoints, and exits. */
 static void failpoint_list(void)
 {
     for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints; at++)
@@ -46,12 +47,14 @@ static void failpoint_list(void)
     exit(fflush(stdout) == 0 ? 0 : EXIT_WRONG);
 }
 
+/* Reports what is wrong with the item `text` of LETHE_FAIL, and exits. */
 static _Noreturn void failpoint_wrong(const char *text, const char *what)
 {
     (void)fprintf(stderr, "LETHE_FAIL: '%s': %s; LETHE_FAIL=list prints all failpoints\n", text, what);
     _exit(EXIT_WRONG);
 }
 
+/* Parses a number from 1 to 10,000,000. Returns false if text is anything else. */
 static bool failpoint_number(const char *text, unsigned *ret)
 {
     char *end;
@@ -60,6 +63,7 @@ static bool failpoint_number(const char *text, unsigned *ret)
     return end != text && *end == '\0' && value >= 1 && value <= 10000000;
 }
 
+/* Parses the action `word` into item. text is the whole item of LETHE_FAIL, for error messages. */
 static void failpoint_action_of(const char *text, const char *word, struct selected *item)
 {
     item->sleep_ms = SLEEP_MS;
@@ -84,17 +88,20 @@ static void failpoint_select(const char *text)
     if (selected_count == ACTIONS_MAX || strlen(text) >= sizeof(copy))
         failpoint_wrong(text, "too many or too long");
     memcpy(copy, text, strlen(text) + 1);
+
     struct selected *item = &selected[selected_count];
     const char *name = strsep(&rest, ":"), *action = strsep(&rest, ":");
     item->nth = 1;
     if (action == NULL || (rest != NULL && !failpoint_number(rest, &item->nth)))
         failpoint_wrong(text, "must have the form name:action[:n]");
     failpoint_action_of(text, action, item);
+
     const struct failpoint *point = failpoint_find(name);
     if (point == NULL)
         failpoint_wrong(text, "no such failpoint");
     if (item->action == FAIL_ERROR && !point->can_fail)
         failpoint_wrong(text, "this failpoint cannot fail");
+
     (void)snprintf(item->name, sizeof(item->name), "%s", name);
     selected_count++;
 }
@@ -107,10 +114,12 @@ void failpoint_start(void)
         return;
     if (strcmp(value, "list") == 0)
         failpoint_list();
+
     char *copy = strdup(value), *rest = copy;
     for (const char *text = strsep(&rest, ","); text != NULL; text = strsep(&rest, ","))
         failpoint_select(text);
     free(copy);
+
     (void)unsetenv("LETHE_FAIL"); /* the configuration refuses unknown LETHE_ variables */
 }
 
@@ -122,19 +131,23 @@ static void failpoint_report(const struct selected *item, const char *action)
         abort(); /* without that line, a test could not tell why the process fails */
 }
 
+/* Carries out the action of a failpoint that has been reached `passed` times. Returns whether the caller must fail. */
 static bool failpoint_act(const struct selected *item, unsigned passed)
 {
+    /* An error lasts from the n-th time on. The other actions happen only once. */
     if (item->action == FAIL_ERROR) {
         if (passed == item->nth)
             failpoint_report(item, "error");
         return true;
     }
+
     if (passed != item->nth)
         return false;
     if (item->action == FAIL_ABORT) {
         failpoint_report(item, "abort");
         (void)raise(SIGKILL); /* like a crash: no handlers run, no core is dumped, and no output is flushed */
     }
+
     failpoint_report(item, "sleep");
     struct timespec wait = {item->sleep_ms / 1000, (long)(item->sleep_ms % 1000) * 1000000};
     (void)nanosleep(&wait, NULL);

@@ -33,7 +33,7 @@ static enum err err_of(int number)
     }
 }
 
-/* Returns an error such as "cannot open 'x': Permission denied". number: an errno */
+/* Returns an error such as "cannot open 'x': Permission denied". number is an errno. */
 static enum err fail(struct why *why, int number, const char *doing, const char *path)
 {
     return why_set(why, err_of(number), "cannot %s '%s': %s", doing, path, strerror(number));
@@ -53,11 +53,14 @@ enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct
     while (fd < 0 && errno == EINTR);
     if (fd < 0)
         return fail(why, errno, "open", path);
+
+    /* A read from a FIFO or a device could block or never end, so only regular files are opened for reading. */
     bool is_read = (flags & O_ACCMODE) != O_WRONLY && (flags & O_DIRECTORY) == 0;
     if (is_read && (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))) {
         close(fd);
         return refuse_type(why, path);
     }
+
     *ret_fd = fd;
     return OK;
 }
@@ -66,6 +69,7 @@ enum err file_check_dir(const char *path, struct why *why)
 {
     struct file_names names = {NULL, 0};
     enum err err = file_list(path, &names, why);
+
     for (size_t i = 0; err == OK && i < names.count; i++) {
         struct stat status;
         struct buf inner = BUF_INIT;
@@ -74,15 +78,17 @@ enum err file_check_dir(const char *path, struct why *why)
             err = refuse_type(why, buf_string(&inner));
         buf_done(&inner);
     }
+
     file_names_done(&names);
     return err;
 }
 
-/* Does not use the size that stat(2) reports, which is 0 for files in /proc. */
+/* Appends the rest of the file to buf. Does not use the size that stat(2) reports, which is 0 for files in /proc. */
 static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct buf *buf, struct why *why)
 {
     size_t total = 0;
     for (;;) {
+        /* Ask for one byte more than max_bytes, to find out whether the file is too large. */
         size_t part = max_bytes - total < 65536 ? max_bytes - total + 1 : 65536;
         buf_reserve(buf, part);
         ssize_t got = read(fd, buf->data + buf->len, part);
@@ -92,6 +98,7 @@ static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct b
             return fail(why, errno, "read", path);
         if (got == 0)
             return OK;
+
         buf->len += (size_t)got;
         total += (size_t)got;
         if (total > max_bytes)
@@ -105,10 +112,12 @@ enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct w
     enum err err = file_open(path, O_RDONLY, 0, &fd, why);
     if (err != OK)
         return err;
+
     size_t before = buf->len;
     err = read_to_end(fd, path, max_bytes, buf, why);
     if (err != OK)
         buf->len = before;
+
     close(fd);
     return err;
 }
@@ -128,10 +137,12 @@ static int write_all(int fd, struct bytes bytes, uint64_t offset)
     return 0;
 }
 
-/* Directory part of path. The caller frees it. */
+/* Returns the directory part of path. The caller frees it. */
 static char *parent_of(const char *path)
 {
     size_t len = strlen(path);
+
+    /* Remove the trailing slashes, then the last name, and then the slashes before it. The root keeps its slash. */
     while (len > 1 && path[len - 1] == '/')
         len--;
     while (len > 0 && path[len - 1] != '/')
@@ -161,6 +172,8 @@ static enum err copy_rights(const struct file_output *output, const struct stat 
     bool has_owner = fstat(output->fd, &own) == 0 && own.st_uid == old->st_uid && own.st_gid == old->st_gid;
     if (!has_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
         return fail(why, errno, "keep the owner and group of", output->path);
+
+    /* Copy the ACL. ENOTSUP is no error: the file system has no ACLs. */
     ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
     int result = -1;
     if (len >= 0)
@@ -181,10 +194,13 @@ static enum err open_temporary(struct file_output *output, mode_t mode, struct w
     output->temporary = alloc_string(buf_string(&name));
     buf_done(&name);
     (void)unlink(output->temporary); /* left by an earlier process; if this fails, creating the name fails later */
+
     char *parent = parent_of(output->path);
     if (access("/proc/self/fd", X_OK) == 0)
         output->fd = open(parent, O_WRONLY | O_TMPFILE | O_CLOEXEC, mode);
     free(parent);
+
+    /* Without /proc, or if the file system has no O_TMPFILE, the file has its temporary name from the start. */
     if (output->fd < 0) {
         output->fd = open(output->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
         output->has_name = output->fd >= 0;
@@ -197,13 +213,19 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
     struct stat old;
     char resolved[PATH_MAX];
     *ret = (struct file_output){.fd = -1};
+
     bool exists = stat(path, &old) == 0;
     if (!exists && errno != ENOENT)
         return fail(why, errno, "write", path);
+
+    /* A device or a pipe cannot be replaced, so it is written directly. */
     if (exists && !S_ISREG(old.st_mode)) {
         ret->fd = open(path, O_WRONLY | O_CLOEXEC);
         return ret->fd >= 0 ? OK : fail(why, errno, "write", path);
     }
+
+    /* Replace the target of a symbolic link, not the link. The new content is private until it has the rights of the
+     * old file. */
     if (exists && realpath(path, resolved) == NULL)
         return fail(why, errno, "write", path);
     ret->path = alloc_string(exists ? resolved : path);
@@ -215,14 +237,15 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
     return err;
 }
 
-/* Sends the content to the disk in small steps. Otherwise the kernel would collect gigabytes and write them at once, and
- * each fsync on that disk, such as those of a node, would wait behind them. */
+/* Sends the content to the disk in small steps. Otherwise the kernel would collect gigabytes and write them at once,
+ * and each fsync on that disk, such as those of a node, would wait behind them. */
 static enum err write_behind(struct file_output *output, struct why *why)
 {
     enum { STEP_BYTES = 256 * 1024 };
     if (output->path == NULL || output->written_bytes - output->sent_bytes < STEP_BYTES)
         return OK;
-    /* First waits for the step before, then starts this one. The last page may still grow, so it is left out. */
+
+    /* Wait for the step before, and then start this one. The last page may still grow, so it is left out. */
     output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
     int result =
         sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
@@ -243,12 +266,17 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
     return write_behind(output, why);
 }
 
+/* Gives the complete temporary file its final name, durably. */
 static enum err put_in_place(struct file_output *output, struct why *why)
 {
     char link[32];
     (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", output->fd);
+
+    /* Sync before the rename, so that a crash cannot leave an incomplete file under the final name. */
     if (fsync(output->fd) != 0)
         return why_set(why, ERR_DISK_FAILED, "cannot sync '%s': %s", output->path, strerror(errno));
+
+    /* linkat cannot replace a file. So an unnamed file first gets the temporary name. */
     if (!output->has_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
         return fail(why, errno, "write", output->path);
     enum err err = file_rename(output->temporary, output->path, why);
@@ -316,13 +344,16 @@ enum err file_make_dirs(const char *path, mode_t mode, struct why *why)
         return S_ISDIR(status.st_mode) ? OK : fail(why, EEXIST, "create the directory", path);
     if (errno != ENOENT)
         return fail(why, errno, "create the directory", path);
+
     char *parent = parent_of(path);
     enum err err = OK;
     if (strcmp(parent, path) != 0)
         err = file_make_dirs(parent, mode, why);
+
     /* EEXIST is no error: another process may have created the directory meanwhile. */
     if (err == OK && mkdir(path, mode) != 0 && errno != EEXIST)
         err = fail(why, errno, "create the directory", path);
+
     if (err == OK)
         err = file_sync_dir(parent, why);
     free(parent);
@@ -348,7 +379,7 @@ enum err file_rename(const char *from, const char *to, struct why *why)
 
 static enum err remove_inside(int fd, const char *path, struct why *why);
 
-/* Removes the entry `name` of the directory dir_fd. path: for error texts */
+/* Removes the entry `name` of the directory dir_fd, with all its content. path is only for error texts. */
 static enum err remove_entry(int dir_fd, const char *name, const char *path, struct why *why)
 {
     if (unlinkat(dir_fd, name, 0) == 0 || errno == ENOENT)
@@ -356,6 +387,9 @@ static enum err remove_entry(int dir_fd, const char *name, const char *path, str
     /* For a directory Linux returns EISDIR, POSIX EPERM. */
     if (errno != EISDIR && errno != EPERM)
         return fail(why, errno, "remove", path);
+
+    /* Empty the directory first. O_NOFOLLOW keeps this from following a symbolic link that has replaced it
+     * meanwhile. */
     int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return fail(why, errno, "remove", path);
@@ -374,8 +408,10 @@ static enum err remove_inside(int fd, const char *path, struct why *why)
         close(fd);
         return fail(why, number, "list", path);
     }
+
     enum err err = OK;
     while (err == OK) {
+        /* readdir returns NULL both at the end and on failure. Only errno tells them apart. */
         errno = 0;
         const struct dirent *entry = readdir(dir);
         if (entry == NULL) {
@@ -385,11 +421,13 @@ static enum err remove_inside(int fd, const char *path, struct why *why)
         }
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
             continue;
+
         struct buf inner = BUF_INIT;
         buf_printf(&inner, "%s/%s", path, entry->d_name);
         err = remove_entry(dirfd(dir), entry->d_name, buf_string(&inner), why);
         buf_done(&inner);
     }
+
     closedir(dir);
     return err;
 }
@@ -414,6 +452,7 @@ enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t 
             break;
         done += (size_t)got;
     }
+
     *ret_len = done;
     return OK;
 }
@@ -440,6 +479,7 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
     int number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
     if (number == 0)
         return OK;
+
     if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
         number = errno;
     return why_set(why, number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO, "cannot allocate %llu bytes: %s",
@@ -452,12 +492,14 @@ enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
     enum err err = file_open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0600, &fd, why);
     if (err != OK)
         return err;
+
     int number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes);
     if (number != 0)
         err = fail(why, number, "reserve space in", path);
     else
         err = file_sync_data(fd, why);
     close(fd);
+
     if (err == OK)
         return sync_parent(path, why);
     unlink(path);
@@ -484,10 +526,12 @@ enum err file_list(const char *path, struct file_names *ret_names, struct why *w
     DIR *dir = opendir(path);
     if (dir == NULL)
         return fail(why, errno, "list", path);
+
     struct file_names names = {NULL, 0};
     uint32_t capacity = 0;
     enum err err = OK;
     for (;;) {
+        /* readdir returns NULL both at the end and on failure. Only errno tells them apart. */
         errno = 0;
         const struct dirent *entry = readdir(dir);
         if (entry == NULL) {
@@ -501,10 +545,12 @@ enum err file_list(const char *path, struct file_names *ret_names, struct why *w
         names.items[names.count++] = alloc_string(entry->d_name);
     }
     closedir(dir);
+
     if (err != OK) {
         file_names_done(&names);
         return err;
     }
+
     if (names.count > 1)
         qsort(names.items, names.count, sizeof(char *), compare_names);
     *ret_names = names;

@@ -48,16 +48,20 @@ void log_set_module(const char *module, enum log_level level)
 {
     assert(strlen(module) < MODULE_SIZE);
     mutex_lock(&modules_mutex);
+
     size_t count = atomic_load(&modules_count);
     size_t at = 0;
     while (at < count && strcmp(modules[at].name, module) != 0)
         at++;
     assert(at < MODULES_MAX);
+
+    /* Readers take no lock, so increase the count only when the new element is complete. */
     atomic_store(&modules[at].level, (int)level);
     if (at == count) {
         memcpy(modules[at].name, module, strlen(module) + 1);
         atomic_store(&modules_count, count + 1);
     }
+
     mutex_unlock(&modules_mutex);
 }
 
@@ -112,8 +116,11 @@ bool log_is_on(enum log_level level, const char *module)
         if (own != LEVEL_INHERIT && strcmp(modules[i].name, module) == 0)
             return (int)level <= own;
     }
+
     if ((int)level <= atomic_load_explicit(&general_level, memory_order_relaxed))
         return true;
+
+    /* The modules "audit" and "access" write their info lines whatever the general level is. */
     return level <= LOG_LEVEL_INFO && (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
 }
 
@@ -121,11 +128,15 @@ static _Atomic(struct log_gate *) gates; /* the log_every call sites that have s
 
 void log_gate_list(struct log_gate *gate, enum log_level level, const char *module, const char *sentence)
 {
+    /* Only the first caller adds the gate. The plain load saves later callers the more expensive exchange. */
     if (atomic_load_explicit(&gate->is_listed, memory_order_relaxed) || atomic_exchange(&gate->is_listed, true))
         return;
+
     gate->level = level;
     gate->module = module;
     gate->sentence = sentence;
+
+    /* Push the gate onto the list without a lock. A failed exchange stores the new head in gate->next. */
     gate->next = atomic_load(&gates);
     while (!atomic_compare_exchange_weak(&gates, &gate->next, gate)) {
     }
@@ -133,6 +144,7 @@ void log_gate_list(struct log_gate *gate, enum log_level level, const char *modu
 
 void log_report_repeats(bool at_exit)
 {
+    /* The gates count time with 1 added; see log_gate_pass. */
     uint64_t now_ms = clock_mono_ms() + 1;
     for (struct log_gate *gate = atomic_load(&gates); gate != NULL; gate = gate->next) {
         if (!at_exit && now_ms < atomic_load(&gate->next_ms))
@@ -156,10 +168,13 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
         interval_ms = 2 * atomic_load(&gate->interval_ms);
         interval_ms = MIN(interval_ms, max_ms);
     }
+
+    /* Suppress the line if it comes too early, or if another thread has just passed the gate. */
     if (now_ms < next_ms || !atomic_compare_exchange_strong(&gate->next_ms, &next_ms, now_ms + interval_ms)) {
         atomic_fetch_add(&gate->suppressed, 1);
         return false;
     }
+
     atomic_store(&gate->interval_ms, interval_ms);
     *ret_suppressed = atomic_exchange(&gate->suppressed, 0);
     return true;
@@ -171,6 +186,7 @@ struct log_line {
     char *at, *end; /* one more byte follows end, for the newline or NUL */
 };
 
+/* Appends len bytes. If they do not fit, appends nothing and returns false. */
 static bool line_put(struct log_line *line, const char *text, size_t len)
 {
     if ((size_t)(line->end - line->at) < len)
@@ -205,6 +221,7 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
         ret_text[1] = short_to[found - short_from];
         return 2;
     }
+
     if (byte < 0x20 || byte == 0x7f || (byte >= 0x80 && !is_utf8))
         return escape_code(byte, ret_text);
     ret_text[0] = (char)byte;
@@ -217,6 +234,7 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
     const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
     for (size_t i = 0; i < len;) {
+        /* Take one character, and escape it if necessary. If the text is not valid UTF-8, each byte is a character. */
         char piece[8];
         uint32_t unsafe = UTF8_SAFE;
         size_t step = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
@@ -227,6 +245,8 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
             size = escape_code(unsafe, piece);
         else
             memcpy(piece, text + i, step);
+
+        /* Always keep room for the "...". */
         if ((size_t)(line->end - line->at) < size + ellipsis_len) {
             line_text(line, "...");
             return false;
@@ -237,6 +257,8 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
     return true;
 }
 
+/* Whether a value needs quotes in a line: it is empty, or has a space, a quote, a backslash, an equals sign or an unsafe
+ * character. */
 static bool needs_quotes(struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
@@ -253,6 +275,8 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
     struct bytes bytes = bytes_of_string(text == NULL ? "" : text);
     /* Two bytes are reserved for the closing quote and the NUL. */
     struct log_line line = {ret_text, ret_text + LOG_QUOTE_SIZE - 2};
+
+    /* A text that may be cut gets quotes too. */
     bool quotes = needs_quotes(bytes) || bytes.len > LOG_QUOTE_SIZE - 8;
     if (quotes)
         line_text(&line, "\"");
@@ -265,7 +289,8 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
 
 /* ---- JSON format ---- */
 
-/* Length of the quoted string at text, including quotes; 0 if it is incomplete. */
+/* Returns the length of the quoted string at text, including its quotes. Returns 0 if the string is incomplete, has
+ * an invalid escape, or is not followed by a space or the end. */
 static size_t quoted_len(const char *text)
 {
     size_t i = 1;
@@ -283,7 +308,7 @@ static size_t quoted_len(const char *text)
     return text[i] == '"' && (text[i + 1] == ' ' || text[i + 1] == '\0') ? i + 1 : 0;
 }
 
-/* A whole number that a double represents exactly. */
+/* Whether text is a whole number that is valid in JSON, and that a double represents exactly. */
 static bool is_number(const char *text, size_t len)
 {
     size_t sign = text[0] == '-';
@@ -309,17 +334,19 @@ static void line_member(struct log_line *line, const char *key, size_t key_len, 
     struct log_line undo = *line;
     bool is_plain = value[0] == '"' || is_number(value, value_len) || is_word(value, value_len, "true") ||
                     is_word(value, value_len, "false");
+
     bool fits = line_text(line, is_reserved(key, key_len) ? ",\"field_" : ",\"") && line_put(line, key, key_len) &&
                 line_text(line, "\":");
     if (fits && is_plain)
         fits = line_put(line, value, value_len);
     else if (fits)
         fits = line_text(line, "\"") && line_escaped(line, value, value_len) && line_text(line, "\"");
+
     if (!fits)
         *line = undo;
 }
 
-/* Converts the fields to members. */
+/* Converts the fields, `key=value key=value`, to members of a JSON object. */
 static void line_members(struct log_line *line, const char *fields)
 {
     const char *key_letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.";
@@ -328,14 +355,18 @@ static void line_members(struct log_line *line, const char *fields)
         size_t key_len = strspn(at, key_letters);
         if (key_len == 0 || at[key_len] != '=')
             break;
+
         const char *value = at + key_len + 1;
         size_t value_len = value[0] == '"' ? quoted_len(value) : strcspn(value, " ");
         if (value[0] == '"' && value_len == 0)
             break;
+
         line_member(line, at, key_len, value, value_len);
         at = value + value_len;
         at += strspn(at, " ");
     }
+
+    /* What does not have the form key=value becomes the member "text". One byte is reserved for its closing quote. */
     if (*at != '\0' && line->end - line->at > 16) {
         line_text(line, ",\"text\":\"");
         struct log_line inner = {line->at, line->end - 1};
@@ -353,6 +384,7 @@ static void line_json(struct log_line *line, const struct event *event)
 {
     /* One byte is reserved for the closing brace. */
     struct log_line inner = {line->at, line->end - 1};
+
     line_text(&inner, "{\"time\":\"");
     line_text(&inner, event->time);
     line_text(&inner, "\",\"level\":\"");
@@ -362,6 +394,7 @@ static void line_json(struct log_line *line, const struct event *event)
     line_text(&inner, "\",\"message\":\"");
     line_escaped(&inner, event->sentence, strnlen(event->sentence, LOG_LINE_MAX / 8));
     line_text(&inner, "\"");
+
     line_members(&inner, event->fields);
     line->at = inner.at;
     line_text(line, "}");
@@ -388,7 +421,7 @@ static void clean(char *text)
     }
 }
 
-/* Ends a cut text with "...", without splitting a code point. */
+/* Ends a cut text with "...", without splitting a code point. size is that of the array, including the NUL. */
 static void end_with_ellipsis(char *text, size_t size)
 {
     size_t len = size - 4;
@@ -399,15 +432,18 @@ static void end_with_ellipsis(char *text, size_t size)
 
 /* ---- writing a line ---- */
 
+/* Writes a line to stderr, and counts it as dropped if that fails. It takes no lock. */
 static void write_line(const char *text, size_t len)
 {
     int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
     if (fd < 0)
         return;
+
     ssize_t put;
     do
         put = write(fd, text, len);
     while (put < 0 && errno == EINTR);
+
     /* Count the lost line; report_dropped reports it before the next one. */
     if (put != (ssize_t)len)
         atomic_fetch_add(&dropped, 1);
@@ -435,9 +471,12 @@ static void writer_run(void *arg)
             cond_wait(&writer.has_work, &writer.lock);
             continue;
         }
+
+        /* Write without the lock, so that callers can time out. No one changes the text while writer.len is not 0. */
         mutex_unlock(&writer.lock);
         write_line(writer.text, writer.len);
         mutex_lock(&writer.lock);
+
         writer.len = 0;
         writer.written++;
         writer.is_stuck = false;
@@ -457,11 +496,16 @@ static void wait_written(void)
     writer.is_stuck |= writer.written == before;
 }
 
+/* Hands a line to the writer thread, and waits until it is written. Drops the line if stderr is blocked. Without a
+ * writer thread, writes the line itself. */
 static void send_line(const char *text, size_t len)
 {
     mutex_lock(&writer.lock);
+
+    /* The writer has room for only one line, so wait for that of another thread first. */
     while (writer.len > 0 && !writer.is_stuck)
         wait_written();
+
     bool is_direct = !writer.is_running && !writer.is_stuck;
     if (writer.is_stuck) {
         atomic_fetch_add(&dropped, 1);
@@ -472,6 +516,7 @@ static void send_line(const char *text, size_t len)
         wait_written();
     }
     mutex_unlock(&writer.lock);
+
     if (is_direct)
         write_line(text, len);
 }
@@ -490,16 +535,19 @@ enum err log_start_writer(void)
 void log_stop_writer(void)
 {
     mutex_lock(&writer.lock);
+
+    /* If a line is waiting, stderr may be blocked, and the thread might never end. It is then not joined. */
     bool can_end = writer.is_running && writer.len == 0;
     writer.is_running = false;
     if (can_end)
         cond_signal(&writer.has_work);
     mutex_unlock(&writer.lock);
+
     if (can_end)
         thread_join(&writer.thread);
 }
 
-/* Returns the length of the line, with its newline. */
+/* Formats a line as text or JSON. Returns its length, with the newline. */
 static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX])
 {
     struct log_line line = {ret_text, ret_text + LOG_LINE_MAX - 1};
@@ -530,10 +578,13 @@ static void report_dropped(const char *time)
     mutex_lock(&writer.lock);
     bool is_stuck = writer.is_stuck; /* if stderr is blocked, the report would be dropped too */
     mutex_unlock(&writer.lock);
+
+    /* If several threads get here, only the one that updates dropped_reported writes the report. */
     uint64_t now = atomic_load(&dropped);
     uint64_t reported = atomic_load(&dropped_reported);
     if (is_stuck || now == reported || !atomic_compare_exchange_strong(&dropped_reported, &reported, now))
         return;
+
     char fields[48];
     snprintf(fields, sizeof(fields), " lines=%" PRIu64, now - reported);
     struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked", fields};
@@ -544,23 +595,29 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
                ...)
 {
     int number = errno; /* callers may check errno after logging */
+
     char fields[FIELDS_MAX + SUPPRESSED_MAX];
     va_list args;
     va_start(args, format);
     int len = vsnprintf(fields, FIELDS_MAX, format, args);
     va_end(args);
     assert(len >= 0);
+
     if (len >= FIELDS_MAX)
         end_with_ellipsis(fields, FIELDS_MAX);
+
+    /* The macros put a space before the fields. Remove it if there are none. */
     if (fields[0] == ' ' && fields[1] == '\0')
         fields[0] = '\0';
     clean(fields);
     if (suppressed > 0)
         snprintf(fields + strlen(fields), SUPPRESSED_MAX, " suppressed=%" PRIu64, suppressed);
+
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
     report_dropped(time);
     struct event event = {time, log_level_name(level), module, sentence, fields};
     write_event(&event);
+
     errno = number;
 }

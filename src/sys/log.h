@@ -95,8 +95,10 @@ struct log_gate {
 };
 
 bool log_is_on(enum log_level level, const char *module);
+/* Adds a gate that has suppressed a line to the list of log_report_repeats, unless it is there. */
 void log_gate_list(struct log_gate *gate, enum log_level level, const char *module,
                    const char *sentence); /* all with static storage */
+/* Returns whether a line may be written now. If so, *ret_suppressed is the number of lines left out before it. */
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed);
 const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text);
 void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,

@@ -25,12 +25,14 @@ static size_t read_text(const char *path, char *ret_text, size_t size)
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return 0;
+
     ssize_t len = read(fd, ret_text, size - 1);
     close(fd);
     ret_text[len > 0 ? len : 0] = '\0';
     return len > 0 ? (size_t)len : 0;
 }
 
+/* Reads the first two numbers of /proc/self/statm, which count pages. */
 static void read_memory(struct process_metrics *ret)
 {
     char text[128];
@@ -50,10 +52,12 @@ static void read_stat(struct process_metrics *ret)
     long ticks_per_s = sysconf(_SC_CLK_TCK);
     if (read_text("/proc/self/stat", text, sizeof(text)) == 0 || ticks_per_s <= 0)
         return;
+
     char *at = strrchr(text, ')');
     if (at == NULL)
         return;
     at += 1;
+
     uint64_t start_ticks = 0;
     for (int field = 3; field <= 22 && *at == ' '; field++) {
         at++;
@@ -63,9 +67,12 @@ static void read_stat(struct process_metrics *ret)
             start_ticks = strtoull(at, NULL, 10);
         at += strcspn(at, " ");
     }
+
+    /* start_ticks counts from the boot of the machine. Subtract the age of the process from the wall clock. */
     struct timespec since_boot;
     if (start_ticks == 0 || clock_gettime(CLOCK_BOOTTIME, &since_boot) != 0)
         return;
+
     /* The start time is computed once, because rounding and jumps of the wall clock would change it from call to
      * call. */
     static atomic_uint_fast64_t first_ms;
@@ -84,6 +91,7 @@ static void read_fds(struct process_metrics *ret)
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
         ret->max_fds = limit.rlim_cur;
+
     DIR *dir = opendir("/proc/self/fd");
     if (dir == NULL)
         return;
@@ -101,6 +109,7 @@ void process_get_metrics(struct process_metrics *ret)
     read_memory(ret);
     read_stat(ret);
     read_fds(ret);
+
     if (getrusage(RUSAGE_SELF, &usage) == 0)
         ret->cpu_us = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000000 +
                       (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
@@ -114,6 +123,7 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
     if (snprintf(path, sizeof(path), "%s/%s", dir, file) >= (int)sizeof(path) ||
         read_text(path, text, sizeof(text)) == 0)
         return UINT64_MAX;
+
     const char *at = text;
     for (; skipped > 0; skipped--)
         at += strcspn(at, " ");
@@ -121,6 +131,7 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
     return end == at ? UINT64_MAX : number;
 }
 
+/* Returns the memory limit of the control group in dir. It tries the files of cgroup v2 and v1. */
 static uint64_t memory_of(const char *dir)
 {
     uint64_t max = read_limit(dir, "memory.max", 0), high = read_limit(dir, "memory.high", 0);
@@ -128,11 +139,13 @@ static uint64_t memory_of(const char *dir)
     return MIN(MIN(max, high), v1);
 }
 
+/* Returns the number of processors that a CPU quota amounts to, rounded up. UINT64_MAX means no limit. */
 static uint64_t processors_in(uint64_t quota_us, uint64_t period_us)
 {
     return quota_us == UINT64_MAX || period_us == 0 ? UINT64_MAX : quota_us / period_us + (quota_us % period_us != 0);
 }
 
+/* Returns the CPU limit of the control group in dir, as a number of processors. */
 static uint64_t processors_of(const char *dir)
 {
     uint64_t v2 = processors_in(read_limit(dir, "cpu.max", 0), read_limit(dir, "cpu.max", 1));
@@ -140,6 +153,7 @@ static uint64_t processors_of(const char *dir)
     return MIN(v2, v1);
 }
 
+/* Whether a list with commas contains the word. Overwrites the commas. */
 static bool is_listed(char *list, const char *word)
 {
     char *rest;
@@ -159,6 +173,7 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s/proc/self/cgroup", root);
     (void)read_text(buf_string(&path), text, sizeof(text));
+
     for (char *group = strtok_r(text, "\n", &rest); group != NULL; group = strtok_r(NULL, "\n", &rest)) {
         (void)strsep(&group, ":");
         char *controllers = strsep(&group, ":");
@@ -167,6 +182,8 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
         bool is_v2 = controllers[0] == '\0';
         if (!is_v2 && !is_listed(controllers, controller))
             continue;
+
+        /* Read the limit of the root, of each group on the way, and of the group itself. */
         for (size_t len = 0; len <= strlen(group); len++) {
             if (group[len] != '/' && group[len] != '\0')
                 continue;
@@ -176,6 +193,7 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
             lowest = MIN(lowest, limit);
         }
     }
+
     buf_done(&path);
     return lowest;
 }
@@ -185,8 +203,10 @@ struct process_limits process_get_limits(const char *root)
     cpu_set_t allowed;
     long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
     uint64_t installed = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
+
     /* The call fails if the machine has more processors than fit into the set. */
     uint64_t usable = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+
     uint64_t memory = lowest_limit(root, "memory", memory_of), quota = lowest_limit(root, "cpu", processors_of);
     return (struct process_limits){MIN(installed, memory), (uint32_t)MIN(usable, quota)};
 }
@@ -207,6 +227,7 @@ enum err process_forbid_core_files(struct why *why)
         return OK;
     if (wanted != NULL && wanted[0] != '\0' && strcmp(wanted, "0") != 0)
         return why_set(why, ERR_BAD_CONFIG, "LETHE_CORE_FILES is '%.40s', but must be 0 or 1", wanted);
+
     /* The kernel ignores the limit if core_pattern names a program, such as systemd-coredump, but it always obeys
      * PR_SET_DUMPABLE. The limit is for valgrind and qemu, which write core files themselves. */
     if (prctl(PR_SET_DUMPABLE, 0L, 0L, 0L, 0L) != 0 || setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) != 0)

@@ -36,6 +36,8 @@ void queue_free(struct queue *queue)
     free(queue);
 }
 
+/* Returns OK if the queue can take an item of this size. An empty queue takes any item, which otherwise might never
+ * fit. */
 static enum err admit(const struct queue *queue, size_t bytes)
 {
     if (queue->is_closed)
@@ -65,10 +67,12 @@ enum err queue_push(struct queue *queue, void *item, size_t bytes)
     bool was_empty = queue->inside.count == 0;
     if (err == OK)
         add(queue, item, bytes);
+
     /* Copy the callback while the lock is held: once the other thread has taken the item, it may free the queue. */
     void (*on_wake)(void *arg) = queue->options.on_wake;
     void *arg = queue->options.arg;
     mutex_unlock(&queue->mutex);
+
     if (err == OK && was_empty && on_wake != NULL)
         on_wake(arg);
     return err;
@@ -77,10 +81,13 @@ enum err queue_push(struct queue *queue, void *item, size_t bytes)
 bool queue_pop_all(struct queue *queue, struct queue_batch *batch)
 {
     mutex_lock(&queue->mutex);
+
+    /* Swap the arrays, so that the queue reuses the caller's old one. */
     struct queue_batch full = queue->inside;
     queue->inside = (struct queue_batch){batch->items, 0, batch->capacity};
     queue->bytes = 0;
     mutex_unlock(&queue->mutex);
+
     *batch = full;
     return full.count > 0;
 }
@@ -102,9 +109,12 @@ void queue_close(struct queue *queue)
 {
     mutex_lock(&queue->mutex);
     queue->is_closed = true;
+
+    /* As in queue_push, copy the callback while the lock is held. */
     void (*on_wake)(void *arg) = queue->options.on_wake;
     void *arg = queue->options.arg;
     mutex_unlock(&queue->mutex);
+
     if (on_wake != NULL)
         on_wake(arg);
 }

@@ -42,13 +42,16 @@ void random_salt(void *ret, size_t len)
         random_fill(ret, len);
         return;
     }
+
     if (pool.left < len) {
         random_fill(pool.bytes, sizeof(pool.bytes));
         pool.left = sizeof(pool.bytes);
     }
+
     uint8_t *from = pool.bytes + sizeof(pool.bytes) - pool.left;
     if (len > 0)
         memcpy(ret, from, len);
+
     /* Wipe the used bytes. They may become the salt of a message, and no copy of that salt may remain once the
      * message is deleted. */
     memset(from, 0, len);

@@ -19,14 +19,19 @@ enum err signal_open(struct signal_source *ret_source, struct why *why)
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGHUP);
+
     int fd = signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC);
     if (fd < 0)
         return why_set(why, ERR_IO, "cannot create a signalfd: %s", strerror(errno));
+
+    /* A signal reaches the descriptor only if it is blocked. */
     int failed = pthread_sigmask(SIG_BLOCK, &set, NULL);
     assert(failed == 0);
+
     struct sigaction ignore = {.sa_handler = SIG_IGN};
     failed = sigaction(SIGPIPE, &ignore, NULL);
     assert(failed == 0);
+
     ret_source->fd = fd;
     return OK;
 }
@@ -51,6 +56,8 @@ enum signal_event signal_wait(struct signal_source *source, int timeout_ms)
         enum signal_event event = ready > 0 ? read_event(source) : SIGNAL_NONE;
         if (event != SIGNAL_NONE)
             return event;
+
+        /* Wait again for the rest of the time, because poll may have been interrupted. */
         if (timeout_ms < 0)
             continue;
         uint64_t gone_ms = clock_mono_ms() - start_ms;

@@ -26,9 +26,11 @@ enum err thread_start(struct thread *thread, const char *name, void (*run)(void 
 {
     *thread = (struct thread){.run = run, .arg = arg};
     snprintf(thread->name, sizeof(thread->name), "%s", name);
+
     if (pthread_create(&thread->handle, NULL, run_thread, thread) != 0)
         return ERR_IO;
     thread->is_started = true;
+
     /* Fails if the thread has already ended; nothing depends on the name. */
     (void)pthread_setname_np(thread->handle, thread->name);
     return OK;
@@ -70,7 +72,7 @@ void thread_never_preempt(void)
         (void)sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0});
 }
 
-/* The address of a thread-local variable identifies the running thread. */
+/* Returns a number that identifies the calling thread: the address of a thread-local variable. */
 static uintptr_t self(void)
 {
     static _Thread_local char here;
@@ -128,10 +130,13 @@ void cond_init(struct cond *cond)
     pthread_condattr_t clock;
     int failed = pthread_condattr_init(&clock);
     assert(failed == 0);
+
+    /* Timed waits use the monotonic clock, so that a change of the wall clock does not affect them. */
     failed = pthread_condattr_setclock(&clock, CLOCK_MONOTONIC);
     assert(failed == 0);
     failed = pthread_cond_init(&cond->raw, &clock);
     assert(failed == 0);
+
     (void)pthread_condattr_destroy(&clock);
 }
 
@@ -154,6 +159,7 @@ void cond_wait_for(struct cond *cond, struct mutex *mutex, uint32_t ms)
     uint64_t ns = (uint64_t)until.tv_nsec + (uint64_t)ms * 1000000;
     until.tv_sec += (time_t)(ns / 1000000000);
     until.tv_nsec = (long)(ns % 1000000000);
+
     int failed = pthread_cond_timedwait(&cond->raw, &mutex->raw, &until);
     assert(failed == 0 || failed == ETIMEDOUT);
 }
