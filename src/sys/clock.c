@@ -37,9 +37,11 @@ uint64_t clock_boot_id(void)
 {
     char text[64];
     FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
-    size_t len = file == NULL ? 0 : fread(text, 1, sizeof(text), file);
-    if (file != NULL)
-        (void)fclose(file);
+    if (file == NULL)
+        return 0;
+
+    size_t len = fread(text, 1, sizeof(text), file);
+    (void)fclose(file);
     return len == 0 ? 0 : hash64_of(bytes_of(text, len), 0);
 }
 
@@ -65,7 +67,8 @@ static uint64_t days_of_year(uint64_t year)
 static uint64_t days_of_month(uint64_t year, uint64_t month)
 {
     static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    return days[month] + (month == 1 && days_of_year(year) == 366);
+    bool has_leap_day = month == 1 && days_of_year(year) == 366;
+    return days[month] + has_leap_day;
 }
 
 /* The report of a crash calls this in a signal handler, so it cannot use gmtime_r, which takes a lock. */

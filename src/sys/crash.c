@@ -140,9 +140,10 @@ static void put_number(struct crash_fields *fields, const char *key, uint64_t va
 {
     char digits[24] = "";
     char *first = &digits[sizeof(digits) - 1];
-    do
+    do {
         *--first = "0123456789abcdef"[value % base];
-    while ((value /= base) != 0);
+        value /= base;
+    } while (value != 0);
 
     put(fields, key);
     put(fields, first);

@@ -73,7 +73,10 @@ static void failpoint_action_of(const char *text, const char *word, struct selec
         item->action = FAIL_ERROR;
     } else if (strncmp(word, "sleep", 5) == 0) {
         item->action = FAIL_SLEEP;
-        if (word[5] != '\0' && (word[5] != '=' || !failpoint_number(word + 6, &item->sleep_ms)))
+        const char *rest = word + strlen("sleep");
+        if (rest[0] == '\0')
+            return;
+        if (rest[0] != '=' || !failpoint_number(rest + 1, &item->sleep_ms))
             failpoint_wrong(text, "sleep=ms takes 1 to 10000000");
     } else {
         failpoint_wrong(text, "the action must be abort, sleep or error");

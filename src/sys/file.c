@@ -6,6 +6,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -86,10 +87,12 @@ enum err file_check_dir(const char *path, struct why *why)
 /* Appends the rest of the file to buf. Does not use the size that stat(2) reports, which is 0 for files in /proc. */
 static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct buf *buf, struct why *why)
 {
+    enum { PART_BYTES = 65536 };
     size_t total = 0;
     for (;;) {
         /* Ask for one byte more than max_bytes, to find out whether the file is too large. */
-        size_t part = max_bytes - total < 65536 ? max_bytes - total + 1 : 65536;
+        size_t allowed = max_bytes - total;
+        size_t part = allowed < PART_BYTES ? allowed + 1 : PART_BYTES;
         buf_reserve(buf, part);
         ssize_t got = read(fd, buf->data + buf->len, part);
         if (got < 0 && errno == EINTR)
@@ -180,7 +183,10 @@ static enum err copy_rights(const struct file_output *output, const struct stat 
         result = fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0);
     else if (errno == ENODATA) /* the old file has no ACL: drop one inherited from the directory */
         result = fremovexattr(output->fd, ACL_ATTRIBUTE);
-    if ((result != 0 && errno != ENODATA && errno != ENOTSUP) || fchmod(output->fd, old->st_mode & 07777) != 0)
+    if (result != 0 && errno != ENODATA && errno != ENOTSUP)
+        return fail(why, errno, "keep the mode of", output->path);
+
+    if (fchmod(output->fd, old->st_mode & 07777) != 0)
         return fail(why, errno, "keep the mode of", output->path);
     return OK;
 }
@@ -249,7 +255,9 @@ static enum err write_behind(struct file_output *output, struct why *why)
     output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
     int result =
         sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
-    return result == 0 || errno == ENOSYS ? OK : fail(why, errno, "write", output->path);
+    if (result != 0 && errno != ENOSYS)
+        return fail(why, errno, "write", output->path);
+    return OK;
 }
 
 enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why)
@@ -259,8 +267,10 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
         ssize_t put = write(output->fd, bytes.data, bytes.len);
         if (put < 0 && errno == EINTR)
             continue;
-        if (put <= 0)
-            return fail(why, put < 0 ? errno : EIO, "write", output->path != NULL ? output->path : "the output");
+        if (put <= 0) {
+            const char *name = output->path != NULL ? output->path : "the output";
+            return fail(why, put < 0 ? errno : EIO, "write", name);
+        }
         bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
     }
     return write_behind(output, why);
@@ -280,14 +290,14 @@ static enum err put_in_place(struct file_output *output, struct why *why)
     if (!output->has_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
         return fail(why, errno, "write", output->path);
     enum err err = file_rename(output->temporary, output->path, why);
-    output->has_name = err != OK;
+    output->has_name = err != OK; /* after a failure, file_output_abort removes the temporary name */
     return err == OK ? sync_parent(output->path, why) : err;
 }
 
 enum err file_output_commit(struct file_output *output, struct why *why)
 {
     enum err err = output->path != NULL ? put_in_place(output, why) : OK;
-    file_output_abort(output);
+    file_output_abort(output); /* after a success, this only closes and frees */
     return err;
 }
 
@@ -446,8 +456,7 @@ enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t 
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0)
-            return why_set(why, err_of(errno), "cannot read at offset %llu: %s", (unsigned long long)(offset + done),
-                           strerror(errno));
+            return why_set(why, err_of(errno), "cannot read at offset %" PRIu64 ": %s", offset + done, strerror(errno));
         if (got == 0)
             break;
         done += (size_t)got;
@@ -462,8 +471,8 @@ enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struct why *wh
     int number = write_all(fd, bytes, offset);
     if (number == 0)
         return OK;
-    return why_set(why, ERR_DISK_FAILED, "cannot write %zu bytes at offset %llu: %s", bytes.len,
-                   (unsigned long long)offset, strerror(number));
+    return why_set(why, ERR_DISK_FAILED, "cannot write %zu bytes at offset %" PRIu64 ": %s", bytes.len, offset,
+                   strerror(number));
 }
 
 enum err file_sync_data(int fd, struct why *why)
@@ -482,8 +491,8 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
 
     if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
         number = errno;
-    return why_set(why, number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO, "cannot allocate %llu bytes: %s",
-                   (unsigned long long)bytes, strerror(number));
+    enum err err = number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO;
+    return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(number));
 }
 
 enum err file_reserve(const char *path, uint64_t bytes, struct why *why)

@@ -257,8 +257,8 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
     return true;
 }
 
-/* Whether a value needs quotes in a line: it is empty, or has a space, a quote, a backslash, an equals sign or an unsafe
- * character. */
+/* Whether a value needs quotes in a line: it is empty, or has a space, a quote, a backslash, an equals sign or an
+ * unsafe character. */
 static bool needs_quotes(struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
@@ -289,6 +289,17 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
 
 /* ---- JSON format ---- */
 
+/* Returns the length of the escape sequence at text, with its backslash. Returns 0 unless it is one that log_quote
+ * writes. */
+static size_t escape_len(const char *text)
+{
+    if (text[1] == 'u')
+        return strspn(text + 2, "0123456789abcdef") >= 4 ? 6 : 0;
+    if (text[1] == '\0' || strchr("\"\\nrt", text[1]) == NULL)
+        return 0;
+    return 2;
+}
+
 /* Returns the length of the quoted string at text, including its quotes. Returns 0 if the string is incomplete, has
  * an invalid escape, or is not followed by a space or the end. */
 static size_t quoted_len(const char *text)
@@ -296,24 +307,30 @@ static size_t quoted_len(const char *text)
     size_t i = 1;
     while (text[i] != '\0' && text[i] != '"') {
         if (text[i] == '\\') {
-            size_t more = text[i + 1] == 'u' ? 5 : 1;
-            if (strnlen(text + i + 1, more) < more || strchr("\"\\nrtu", text[i + 1]) == NULL)
+            size_t len = escape_len(text + i);
+            if (len == 0)
                 return 0;
-            if (more == 5 && strspn(text + i + 2, "0123456789abcdef") < 4)
-                return 0;
-            i += more;
+            i += len;
+        } else {
+            i++;
         }
-        i++;
     }
-    return text[i] == '"' && (text[i + 1] == ' ' || text[i + 1] == '\0') ? i + 1 : 0;
+
+    if (text[i] != '"')
+        return 0;
+    char after = text[i + 1];
+    return after == ' ' || after == '\0' ? i + 1 : 0;
 }
 
 /* Whether text is a whole number that is valid in JSON, and that a double represents exactly. */
 static bool is_number(const char *text, size_t len)
 {
+    enum { DIGITS_MAX = 15 };
     size_t sign = text[0] == '-';
     size_t digits = strspn(text + sign, "0123456789");
-    return sign + digits == len && digits > 0 && digits <= 15 && (digits == 1 || text[sign] != '0');
+    if (sign + digits != len || digits == 0 || digits > DIGITS_MAX)
+        return false;
+    return digits == 1 || text[sign] != '0'; /* JSON allows no leading zeros */
 }
 
 static bool is_word(const char *text, size_t len, const char *word)
@@ -335,8 +352,8 @@ static void line_member(struct log_line *line, const char *key, size_t key_len, 
     bool is_plain = value[0] == '"' || is_number(value, value_len) || is_word(value, value_len, "true") ||
                     is_word(value, value_len, "false");
 
-    bool fits = line_text(line, is_reserved(key, key_len) ? ",\"field_" : ",\"") && line_put(line, key, key_len) &&
-                line_text(line, "\":");
+    const char *prefix = is_reserved(key, key_len) ? ",\"field_" : ",\"";
+    bool fits = line_text(line, prefix) && line_put(line, key, key_len) && line_text(line, "\":");
     if (fits && is_plain)
         fits = line_put(line, value, value_len);
     else if (fits)
@@ -367,7 +384,8 @@ static void line_members(struct log_line *line, const char *fields)
     }
 
     /* What does not have the form key=value becomes the member "text". One byte is reserved for its closing quote. */
-    if (*at != '\0' && line->end - line->at > 16) {
+    enum { TEXT_MEMBER_MIN = 16 }; /* enough for the name, the quotes and "..." */
+    if (*at != '\0' && line->end - line->at > TEXT_MEMBER_MIN) {
         line_text(line, ",\"text\":\"");
         struct log_line inner = {line->at, line->end - 1};
         line_escaped(&inner, at, strlen(at));
@@ -425,7 +443,7 @@ static void clean(char *text)
 static void end_with_ellipsis(char *text, size_t size)
 {
     size_t len = size - 4;
-    while (len > 0 && ((unsigned char)text[len] & 0xc0) == 0x80)
+    while (len > 0 && ((unsigned char)text[len] & 0xc0) == 0x80) /* a continuation byte of UTF-8 */
         len--;
     memcpy(text + len, "...", 4);
 }
@@ -594,7 +612,7 @@ static void report_dropped(const char *time)
 void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
                ...)
 {
-    int number = errno; /* callers may check errno after logging */
+    int saved_errno = errno; /* callers may check errno after logging */
 
     char fields[FIELDS_MAX + SUPPRESSED_MAX];
     va_list args;
@@ -619,5 +637,5 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
     struct event event = {time, log_level_name(level), module, sentence, fields};
     write_event(&event);
 
-    errno = number;
+    errno = saved_errno;
 }

@@ -17,7 +17,9 @@ static socklen_t parse_address(const char *name, struct sockaddr_un *ret_address
 {
     size_t len = strlen(name);
     bool is_abstract = name[0] == '@';
-    if ((!is_abstract && name[0] != '/') || len < 2 || len >= sizeof(ret_address->sun_path))
+    if (!is_abstract && name[0] != '/')
+        return 0;
+    if (len < 2 || len >= sizeof(ret_address->sun_path))
         return 0;
 
     memset(ret_address, 0, sizeof(*ret_address));
@@ -25,6 +27,7 @@ static socklen_t parse_address(const char *name, struct sockaddr_un *ret_address
     memcpy(ret_address->sun_path, name, len);
     if (is_abstract)
         ret_address->sun_path[0] = '\0';
+
     /* The length includes the NUL after a path. An abstract name has none. */
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len + (is_abstract ? 0 : 1));
 }

@@ -28,8 +28,10 @@ static size_t read_text(const char *path, char *ret_text, size_t size)
 
     ssize_t len = read(fd, ret_text, size - 1);
     close(fd);
-    ret_text[len > 0 ? len : 0] = '\0';
-    return len > 0 ? (size_t)len : 0;
+    if (len < 0)
+        len = 0;
+    ret_text[len] = '\0';
+    return (size_t)len;
 }
 
 /* Reads the first two numbers of /proc/self/statm, which count pages. */
@@ -78,12 +80,13 @@ static void read_stat(struct process_metrics *ret)
     static atomic_uint_fast64_t first_ms;
     uint64_t boot_ms = (uint64_t)since_boot.tv_sec * 1000 + (uint64_t)since_boot.tv_nsec / 1000000;
     uint64_t start_ms = start_ticks * 1000 / (uint64_t)ticks_per_s;
-    uint64_t found_ms = clock_wall_ms() - (boot_ms > start_ms ? boot_ms - start_ms : 0);
-    uint_fast64_t none = 0;
-    if (atomic_compare_exchange_strong(&first_ms, &none, found_ms))
+    uint64_t age_ms = boot_ms > start_ms ? boot_ms - start_ms : 0;
+    uint64_t found_ms = clock_wall_ms() - age_ms;
+    uint_fast64_t stored_ms = 0;
+    if (atomic_compare_exchange_strong(&first_ms, &stored_ms, found_ms))
         ret->started_ms = found_ms;
     else
-        ret->started_ms = none;
+        ret->started_ms = stored_ms;
 }
 
 static void read_fds(struct process_metrics *ret)
@@ -120,8 +123,9 @@ void process_get_metrics(struct process_metrics *ret)
 static uint64_t read_limit(const char *dir, const char *file, int skipped)
 {
     char path[PATH_MAX], text[64], *end;
-    if (snprintf(path, sizeof(path), "%s/%s", dir, file) >= (int)sizeof(path) ||
-        read_text(path, text, sizeof(text)) == 0)
+    if (snprintf(path, sizeof(path), "%s/%s", dir, file) >= (int)sizeof(path))
+        return UINT64_MAX;
+    if (read_text(path, text, sizeof(text)) == 0)
         return UINT64_MAX;
 
     const char *at = text;
@@ -142,7 +146,9 @@ static uint64_t memory_of(const char *dir)
 /* Returns the number of processors that a CPU quota amounts to, rounded up. UINT64_MAX means no limit. */
 static uint64_t processors_in(uint64_t quota_us, uint64_t period_us)
 {
-    return quota_us == UINT64_MAX || period_us == 0 ? UINT64_MAX : quota_us / period_us + (quota_us % period_us != 0);
+    if (quota_us == UINT64_MAX || period_us == 0)
+        return UINT64_MAX;
+    return quota_us / period_us + (quota_us % period_us != 0);
 }
 
 /* Returns the CPU limit of the control group in dir, as a number of processors. */
@@ -216,8 +222,9 @@ uint64_t process_raise_file_limit(void)
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
         return UINT64_MAX;
-    return setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0 ? limit.rlim_max
-                                                                                           : limit.rlim_cur;
+    if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) != 0)
+        return limit.rlim_cur;
+    return limit.rlim_max;
 }
 
 enum err process_forbid_core_files(struct why *why)
