@@ -21,6 +21,7 @@ void store_batch_free(struct store_batch *batch)
 {
     if (batch == NULL)
         return;
+
     batch->store->engine->ops->batch_free(batch->rows);
     raftlog_batch_done(&batch->log);
     buf_done(&batch->value);
@@ -101,9 +102,12 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
 {
     struct store_key key;
     assert(slot < batch->store->identity.slot_count);
+
     key_applied(&key, slot);
     record_applied_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_SLOTS, &key);
+
+    /* store_write copies the position to store->applied once the batch is written. */
     batch->applied =
         alloc_grow(batch->applied, batch->applied_count, &batch->applied_capacity, sizeof(*batch->applied));
     batch->applied[batch->applied_count++] = (struct applied){slot, *row};
@@ -116,25 +120,30 @@ static void count_tombstones(struct store *store, const struct store_batch *batc
 {
     if (batch->tombstones == 0)
         return;
+
     uint_fast32_t before = atomic_fetch_add(&store->tombstones, batch->tombstones);
     if (before + batch->tombstones < TOMBSTONES_MAX)
         return;
+
     atomic_store(&store->tombstones, 0);
     enum err err = store->engine->ops->flush(store->engine, false, NULL);
     if (err != OK && err != ERR_DISK_FULL) /* on a full disk, reads just stay slower until the next flush */
         atomic_store(&store->flush_failed, true);
 }
 
+/* Copies the applied positions of a written batch to the store's memory, for store_last_applied. */
 static void take_applied(struct store *store, const struct store_batch *batch)
 {
     if (batch->applied_count == 0)
         return;
+
     mutex_lock(&store->applied_lock);
     for (uint32_t i = 0; i < batch->applied_count; i++)
         store->applied[batch->applied[i].slot] = batch->applied[i].row;
     mutex_unlock(&store->applied_lock);
 }
 
+/* Writes the rows of a batch to the engine, and updates the applied positions and the counters in memory. */
 static enum err write_rows(struct store *store, struct store_batch *batch, bool sync, struct why *why)
 {
     enum err err = store->engine->ops->write(store->engine, batch->rows, sync, why);
@@ -160,12 +169,17 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
 {
     assert(batch->store == store && !store->read_only);
     bool has_log = batch->log.count > 0, has_rows = store_batch_has_rows(batch);
+
+    /* If the batch also changes the Raft log, its rows must be durable first. Otherwise a crash could leave a log
+     * without entries whose rows are lost. */
     bool is_synced = sync || has_log;
     enum err err = OK;
     if (has_rows || sync)
         err = write_rows(store, batch, is_synced, why);
+
     if (err == OK && (has_log || sync))
         err = raftlog_write(store->log, &batch->log, sync, why);
+
     store_batch_clear(batch);
     return err;
 }
@@ -173,9 +187,11 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
 enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why)
 {
     assert(batch->store == store && !store->read_only && !store_batch_has_rows(batch));
+
     enum err err = raftlog_write(store->log, &batch->log, true, why);
     atomic_fetch_add(&store->writes, err == OK);
     atomic_fetch_add(&store->synced_writes, err == OK);
+
     store_batch_clear(batch);
     return err;
 }
@@ -216,6 +232,7 @@ void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_remove(batch, STORE_INDEXES, &key);
 }
 
+/* Removes the channel's rows with seqs in [start, end] with one range tombstone. */
 static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot, struct channel channel,
                         uint64_t start, uint64_t end)
 {
@@ -230,10 +247,14 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
                            uint64_t end)
 {
     assert(start <= end);
+
+    /* A range tombstone slows down reads, so only many messages get one. */
     if (end - start >= POINT_DELETES_MAX - 1) {
         remove_seqs(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
     }
+
+    /* The loop compares distances from `start`, so that it also ends if `end` is UINT64_MAX. */
     for (uint64_t seq = start; seq - start <= end - start; seq++) {
         struct store_key key;
         key_channel_seq(&key, slot, channel, seq);
@@ -267,10 +288,12 @@ void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel 
 void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
                           size_t count)
 {
+    /* A range tombstone slows down reads, so only many rows get one. */
     if (count >= POINT_DELETES_MAX) {
         remove_seqs(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
         return;
     }
+
     for (size_t i = 0; i < count; i++) {
         struct store_key key;
         key_channel_seq(&key, slot, channel, starts[i]);
@@ -335,8 +358,12 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     key_slot(&start, slot);
     key_slot(&end, slot);
     key_end_of_prefix(&end);
+
+    /* The keys of these families begin with the slot. */
     for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
         store_batch_remove_range(batch, family, &start, &end);
+
+    /* An empty value removes the row. */
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
         store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
 }

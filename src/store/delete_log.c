@@ -10,8 +10,10 @@
  * so that a repetition of the request finds it. */
 #include "store/internal.h"
 
+/* LEVEL_MAX is the level of the largest blocks. LEVEL_REQUEST takes the place of the level in the row of a note. */
 enum { LEVEL_MAX = 62, LEVEL_REQUEST = LEVEL_MAX + 1 };
 
+/* Returns the hash of two little-endian numbers, with `hash` as its seed. */
 static uint64_t hash_pair(uint64_t hash, uint64_t first, uint64_t second)
 {
     uint8_t encoded[2 * sizeof(uint64_t)];
@@ -82,6 +84,7 @@ uint64_t store_count_delete_blocks(const struct row_delete_record *row)
     return visit_blocks(NULL, 0, row, NULL);
 }
 
+/* Adds an index row. Its key says everything, so its value has only the version and the checksum. */
 static void put_empty(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {
     record_opaque_encode(&batch->value, family, key_bytes(key), BYTES_NONE);
@@ -94,6 +97,7 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot, const str
     key_delete_record(&key, slot, row->log_index);
     record_delete_record_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_DELETE_LOG, &key);
+
     key_delete_index(&key, slot, row->channel, row->log_index);
     put_empty(batch, STORE_DELETE_LOG, &key);
     visit_blocks(batch, slot, row, put_empty);
@@ -104,6 +108,7 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const 
     struct store_key key;
     key_delete_record(&key, slot, row->log_index);
     store_batch_remove(batch, STORE_DELETE_LOG, &key);
+
     key_delete_index(&key, slot, row->channel, row->log_index);
     store_batch_remove(batch, STORE_DELETE_LOG, &key);
     visit_blocks(batch, slot, row, store_batch_remove);
@@ -116,11 +121,13 @@ static enum err read_first(struct store *store, const struct store_snapshot *sna
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
                                              key_bytes(lower), key_bytes(upper), false);
+
     ops->iter_first(iter);
     enum err err =
         iter->valid ? record_opaque_decode(STORE_DELETE_LOG, iter->key, iter->value, &(struct bytes){0}) : OK;
     if (err == OK && iter->valid && !key_delete_index_parse(iter->key, log_index))
         err = ERR_CORRUPT;
+
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
 }
@@ -132,6 +139,7 @@ enum err store_has_same_request(struct store *store, const struct store_snapshot
     uint64_t log_index = 0, hash = request_hash(request);
     key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, from_index);
     key_delete_block(&upper, slot, request->channel, LEVEL_REQUEST, hash, UINT64_MAX);
+
     enum err err = read_first(store, snapshot, &lower, &upper, &log_index);
     *ret = false;
     if (err != OK || log_index == 0)
@@ -168,9 +176,12 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
     bool is_first = false;
     enum err err = OK;
     for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {
+        /* The block of this level that contains seq is [seq & ~mask, seq | mask]. */
         uint64_t mask = (UINT64_C(1) << level) - 1, before = found;
         if ((seq & ~mask) < deleted_range.start || (seq | mask) > deleted_range.end)
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
+
+        /* `found` is the upper bound, so only an earlier record can replace it. */
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, seq & ~mask, 0);
         key_delete_block(&upper, slot, channel, level, seq & ~mask, found);
@@ -178,6 +189,7 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         if (err == OK && found != before)
             err = read_is_first(store, snapshot, slot, found, &is_first);
     }
+
     *ret_log_index = found;
     return err == OK && found == UINT64_MAX ? ERR_NOT_FOUND : err;
 }

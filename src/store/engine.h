@@ -46,8 +46,8 @@ struct engine_ops {
     /* Deletes the keys in [start, end). */
     void (*batch_delete_range)(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                struct bytes start, struct bytes end);
-    /* Writes the batch atomically; clear or free it afterwards. A power cut can lose only the last batches, and none up to
-     * the last one with `sync`. After an error, all later writes fail too. Errors: as store_write */
+    /* Writes the batch atomically; clear or free it afterwards. A power cut can lose only the last batches, and none up
+     * to the last one with `sync`. After an error, all later writes fail too. Errors: as store_write */
     enum err (*write)(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why);
     /* Reads the number of the last batch that the database has; 0: none. Call it while nothing is written.
      * Errors: ERR_LOG_TOO_SHORT  the database lacks an earlier batch, or a part of one

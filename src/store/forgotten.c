@@ -11,6 +11,7 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
     for (size_t i = 0; i < sizeof(key); i++)
         encoded[i] = (uint8_t)(key >> 8 * i);
     struct hash128 hash = row_dedup_id(channel, bytes_of(encoded, sizeof(encoded)), BYTES_NONE);
+
     space->id[0] = PSEUDONYM_MARK;
     hash128_hex(hash, space->id + 1);
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};
@@ -22,6 +23,7 @@ struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_dema
     if (is_all_sealed || demand.last_seq == 0)
         return forgotten;
 
+    /* A demand without a time seals seqs. One with a time seals the messages from before that time. */
     if (demand.before_ms == 0)
         forgotten.sealed_seq = MAX(forgotten.sealed_seq, MIN(demand.last_seq, forgotten.last_seq));
     else
@@ -36,11 +38,13 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     struct buf raw = BUF_INIT;
     struct row_deleted row = {0};
     key_channel_seq(&key, slot, pseudonym, 1);
+
     enum err err =
         store->engine->ops->get(store->engine, store_engine_snapshot(snapshot), STORE_DELETED, key_bytes(&key), &raw);
     if (err == OK)
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
+
     *ret = (struct forgotten){row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }

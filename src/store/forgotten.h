@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rows of forgotten names. Of a forgotten channel, a slot keeps the last seq, so that a new channel with the same
- * name uses no seq again. The row is the deleted range from 1 to that seq. So digests, installs and snapshots cover it
- * like any other deleted range. Its key has a *pseudonym* in place of the name: 128 bits of a keyed SHA-256 hash. No two
- * names share a row. The pseudonym does not reveal the name, but whoever has the key can confirm a guess.
+/* The rows of forgotten names. A slot keeps the last seq of a forgotten channel, so that a new channel with the same
+ * name uses no seq again. The row is the deleted range from 1 to that seq. So digests, installs and backups cover it
+ * like any other deleted range. Its key has a *pseudonym* in place of the name: 128 bits of a keyed SHA-256 hash. No
+ * two names share a row. The pseudonym does not reveal the name, but whoever has the key can confirm a guess.
  * Thread: as store.h. */
 #ifndef STORE_FORGOTTEN_H
 #define STORE_FORGOTTEN_H
@@ -28,12 +28,13 @@ static inline bool channel_is_pseudonym(struct channel channel)
 
 struct forgotten {
     uint64_t last_seq; /* 0: the name has no row */
-    /* The *seal*: what requests have asked to delete since. They have no records, because a record would need the name. No undo
-     * may bring back a message up to sealed_seq, or one from before sealed_ms. */
+    /* The *seal*: what requests have asked to delete since the channel was forgotten. They have no delete records,
+     * because a record would need the name. No undo may bring back a message up to sealed_seq, or one from before
+     * sealed_ms. */
     uint64_t sealed_seq, sealed_ms;
 };
 
-/* Returns the name with a seal that also covers `demand`. */
+/* Returns `forgotten` with its seal extended to cover `demand`. */
 struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_demand demand);
 
 static inline bool forgotten_is_equal(struct forgotten a, struct forgotten b)

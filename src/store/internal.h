@@ -47,6 +47,7 @@ struct store {
     atomic_int open_iters, open_snapshots;
 };
 
+/* A new applied position in a batch. */
 struct applied {
     uint32_t slot;
     struct row_applied row;
@@ -118,7 +119,9 @@ void store_purge_add_range(struct store_purge *purge, enum store_family family, 
                            const struct store_key *end);
 /* Like store_purge_add_range, for keys that begin with their family. */
 void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, struct bytes end);
-void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end); /* the same keys */
+
+/* Replaces the bounds of a range by copies of these keys, which also begin with their family. */
+void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end);
 void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other);
 void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 

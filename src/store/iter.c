@@ -70,6 +70,7 @@ struct store_iter {
     uint8_t prefix_data[CHANNEL_ID_MAX_BYTES];
 };
 
+/* Allocates an iterator without bounds. The key buffers are large, so they are not zeroed. */
 static struct store_iter *iter_new(struct store *store, enum kind kind)
 {
     struct store_iter *iter = alloc(sizeof(*iter));
@@ -100,6 +101,8 @@ struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64
 {
     struct store_iter *iter = iter_new(store, KIND_ENTRIES);
     iter->slot = slot;
+
+    /* The base is the position before the first entry of the log. */
     struct raftlog_bounds bounds = {0};
     if (store->log != NULL)
         raftlog_get_bounds(store->log, slot, &bounds);
@@ -158,6 +161,9 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
         iter->has_ended = true;
         return iter;
     }
+
+    /* Without a type, the ids with the prefix are not adjacent. So the bounds are the whole slot, and fits_prefix
+     * jumps. */
     if (type < 0) {
         bound_slot(iter, slot);
         iter->all_types = prefix.len > 0;
@@ -166,9 +172,11 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
         key_channel_prefix(&iter->upper, slot, (uint32_t)type, prefix);
         key_end_of_prefix(&iter->upper);
     }
+
     if (prefix.len > 0)
         memcpy(iter->prefix_data, prefix.data, prefix.len);
     iter->prefix = bytes_of(iter->prefix_data, prefix.len);
+
     if (after.id.len > 0) {
         struct store_key next;
         key_channel(&next, slot, after);
@@ -176,6 +184,7 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
         if (bytes_compare(key_bytes(&next), key_bytes(&iter->lower)) > 0)
             iter->lower = next;
     }
+
     return start(iter, snapshot, STORE_CHANNELS);
 }
 
@@ -191,6 +200,7 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     key_channel_seq(&iter->lower, slot, channel, 0);
     key_channel_seq(&iter->upper, slot, channel, to);
     key_step(&iter->upper);
+
     iter->seeks = true;
     iter->at = descending ? to : from;
     return start(iter, snapshot, STORE_DELETED);
@@ -208,6 +218,7 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
 {
     struct store_iter *iter = iter_new(store, channel == NULL ? KIND_DELETE_LOG : KIND_DELETE_INDEX);
     iter->slot = slot;
+
     if (channel == NULL) {
         key_delete_record(&iter->lower, slot, from);
         key_delete_record(&iter->upper, slot, to);
@@ -219,6 +230,7 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
         if (snapshot == NULL)
             iter->snapshot = snapshot = iter->own_snapshot = store_snapshot_new(store);
     }
+
     key_step(&iter->upper);
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
@@ -273,9 +285,11 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
                                             struct bytes from_uid, struct channel after)
 {
     struct store_iter *iter = iter_new(store, KIND_USER_CHANNELS);
+
     key_user(&iter->lower, slot, from_uid);
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
+
     if (after.id.len > 0) {
         key_user_channel(&iter->lower, slot, from_uid, after);
         key_step(&iter->lower);
@@ -287,9 +301,11 @@ struct store_iter *store_iter_users_after(struct store *store, const struct stor
                                           struct bytes from_uid, struct channel channel)
 {
     struct store_iter *iter = iter_new(store, KIND_USER_CHANNELS);
+
     key_user(&iter->lower, slot, BYTES_NONE);
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
+
     if (from_uid.len > 0) {
         key_user_channel(&iter->lower, slot, from_uid, channel);
         key_step(&iter->lower);
@@ -329,6 +345,7 @@ static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key
     key_channel_seq(ret, slot, channel, seq);
 }
 
+/* Moves to the first row of the iterator's channel with a seq of at least `seq`. */
 static void seek_to(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
@@ -339,7 +356,7 @@ static void seek_to(struct store_iter *iter, uint64_t seq)
 void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range)
 {
     assert(iter->kind == KIND_DELETED && !iter->is_started);
-    /* a short range replaces too few rows for the jump to pay off */
+    /* A short range has replaced too few rows for the jump to pay off. */
     if (deleted_range.end - deleted_range.start >= POINT_DELETES_MAX)
         iter->known = deleted_range;
 }
@@ -350,15 +367,20 @@ static bool is_known_last(struct store_iter *iter, uint64_t seq)
 {
     if (iter->known.start == 0 || seq < iter->known.start)
         return false;
+
+    /* Look up once where the next range starts. UINT64_MAX means that there is none. */
     if (seq > iter->known.end && iter->after_known == 0) {
         seek_to(iter, iter->known.end);
         if (!iter->rows->valid ||
             !key_channel_seq_parse(iter->rows->key, &iter->slot, &(struct channel){0}, &iter->after_known))
             iter->after_known = UINT64_MAX;
     }
+
     return seq <= iter->known.end || seq < iter->after_known;
 }
 
+/* Moves to the last row with a seq of at most `seq`. If that is the known deleted range, it goes there directly, and
+ * not backwards over the removed rows inside that range. */
 static void seek_before(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
@@ -366,6 +388,7 @@ static void seek_before(struct store_iter *iter, uint64_t seq)
         seek_to(iter, iter->known.start);
         return;
     }
+
     key_at(iter, seq, &key);
     iter->store->engine->ops->iter_seek_before(iter->rows, key_bytes(&key));
 }
@@ -377,6 +400,7 @@ static void seek_deleted_range(struct store_iter *iter)
     seek_before(iter, iter->at);
     if (iter->rows->valid)
         iter->err = record_deleted_decode(iter->rows->key, iter->rows->value, &row);
+
     if (iter->err == OK && (!iter->rows->valid || row.end < iter->at))
         seek_to(iter, iter->at);
 }
@@ -388,6 +412,7 @@ static bool is_long_deleted_range(const struct store_iter *iter)
     return iter->kind == KIND_DELETED && iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
 }
 
+/* Moves the engine's iterator to the row that comes next: by a pending seek, to the first row, or by a step. */
 static void move(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
@@ -415,6 +440,7 @@ static void move(struct store_iter *iter)
     iter->seeks = false;
 }
 
+/* Decodes a row of the index by channel, and reads the delete record that it points to into the iterator. */
 static enum err decode_index(struct store_iter *iter, struct bytes key, struct bytes value)
 {
     struct bytes nothing;
@@ -425,6 +451,7 @@ static enum err decode_index(struct store_iter *iter, struct bytes key, struct b
         return err;
     if (!key_delete_index_parse(key, &iter->seq))
         return ERR_CORRUPT;
+
     key_delete_record(&record, iter->slot, iter->seq);
     err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record),
                            &iter->raw);
@@ -432,17 +459,20 @@ static enum err decode_index(struct store_iter *iter, struct bytes key, struct b
         return ERR_CORRUPT; /* a record and its index row are written and removed in one batch */
     if (err != OK)
         return err;
+
     err =
         record_delete_record_decode(key_bytes(&record), buf_bytes(&iter->raw), &iter->extra, &iter->row.delete_record);
     iter->channel = iter->row.delete_record.channel;
     return err;
 }
 
+/* Decodes the engine's current row into the members of the iterator. */
 static enum err decode(struct store_iter *iter)
 {
     struct bytes key = iter->rows->key, value = iter->rows->value;
     bool parsed = true;
     enum err err = OK;
+
     switch (iter->kind) {
     case KIND_ENTRIES: /* read by next_entry, not from the engine */
         break;
@@ -493,6 +523,7 @@ static enum err decode(struct store_iter *iter)
         iter->seq = iter->row.delete_job.log_index;
         break;
     }
+
     return err == OK && !parsed ? ERR_CORRUPT : err;
 }
 
@@ -503,23 +534,29 @@ static bool fits_prefix(struct store_iter *iter)
     uint32_t slot, type;
     struct channel channel;
     struct store_key key;
+
     if (!iter->all_types || !key_channel_parse(iter->rows->key, &slot, &channel) ||
         bytes_has_prefix(channel.id, iter->prefix))
         return true;
+
+    /* If this id sorts after the prefix, the rest of its type does too. The next candidate then has the next type. */
     type = channel.type;
     if (bytes_compare(channel.id, iter->prefix) > 0 && ++type > UINT8_MAX) {
         iter->has_ended = true;
         return false;
     }
+
     key_channel_prefix(&key, slot, type, iter->prefix);
     iter->store->engine->ops->iter_seek(iter->rows, key_bytes(&key));
     return false;
 }
 
+/* Reads the next entry of the Raft log. Returns false at the end, or after an error, which it stores in iter->err. */
 static bool next_entry(struct store_iter *iter)
 {
     if (iter->at > iter->to)
         return false;
+
     iter->seq = iter->at++;
     iter->err = raftlog_read(iter->store->log, iter->slot, iter->seq, &iter->raw, &iter->row.entry);
     if (iter->err == ERR_NOT_FOUND) { /* the entry was removed after the iterator was opened */
@@ -529,19 +566,26 @@ static bool next_entry(struct store_iter *iter)
     return iter->err == OK;
 }
 
+/* Moves to the next row, and decodes it. Returns false at the end, or after an error, which it stores in iter->err. */
 static bool next_row(struct store_iter *iter)
 {
     move(iter);
     if (iter->has_ended)
         return false;
+
+    /* fits_prefix moves the iterator on when it returns false. */
     while (iter->err == OK && iter->rows->valid && !fits_prefix(iter))
         if (iter->has_ended)
             return false;
     if (iter->err != OK || !iter->rows->valid)
         return false;
+
     iter->err = decode(iter);
     if (iter->err != OK)
         return false;
+
+    /* The lower bound of deleted ranges is the beginning of the channel. So a descending iteration must stop at
+     * `from` by itself. */
     if (iter->kind != KIND_DELETED || !iter->descending)
         return true;
     iter->has_ended = iter->row.deleted.start <= iter->from; /* a further step could leave the channel */
@@ -559,6 +603,8 @@ bool store_iter_next(struct store_iter *iter)
     while (iter->err == OK && !iter->has_ended) {
         if (iter->kind == KIND_ENTRIES ? next_entry(iter) : next_row(iter))
             return true;
+
+        /* Only a damaged row can be skipped. store_iter_done reports it later. */
         if (iter->err != ERR_CORRUPT || !iter->skips_damaged)
             break;
         iter->has_skipped = true;
@@ -653,6 +699,9 @@ enum err store_iter_done(struct store_iter *iter)
 {
     if (iter == NULL)
         return OK;
+
+    /* The engine reports a failed read only when its iterator is closed. Until then, it looks like the end of the
+     * rows. */
     enum err err = iter->err;
     if (iter->rows != NULL) {
         enum err status = iter->store->engine->ops->iter_close(iter->rows);
@@ -661,6 +710,7 @@ enum err store_iter_done(struct store_iter *iter)
     }
     if (err == OK && iter->has_skipped)
         err = ERR_CORRUPT;
+
     store_snapshot_free(iter->store, iter->own_snapshot);
     buf_done(&iter->raw);
     buf_done(&iter->extra);

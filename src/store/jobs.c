@@ -4,6 +4,7 @@
 
 #include "store/internal.h"
 
+/* Returns whether the index lists this job. */
 static bool has_entry(const struct row_delete_job *row, enum job_index index)
 {
     switch (index) {
@@ -28,22 +29,26 @@ static bool entry_key(uint32_t slot, const struct row_delete_job *row, enum job_
 {
     if (row == NULL || !has_entry(row, index))
         return false;
+
     struct bytes name = index == JOB_INDEX_BLOCKING ? row->selection.from_uid : BYTES_NONE;
     uint64_t number = 0;
     if (index == JOB_INDEX_ID)
         number = job_id_hash(row->job);
     else if (index == JOB_INDEX_ENDED)
         number = row->changed_index;
+
     key_job_entry(ret, slot, (uint8_t)index, name, number, row->log_index);
     return true;
 }
 
+/* Adds a job's entry with this key to an index. */
 static void put_entry(struct store_batch *batch, const struct store_key *key, const struct row_delete_job *row)
 {
     struct buf fields = BUF_INIT;
     buf_put_varint(&fields, row->began_ms);
     buf_put_le64(&fields, job_id_hash(row->job));
     buf_put_u8(&fields, row->erases);
+
     record_opaque_encode(&batch->value, STORE_USERS, key_bytes(key), buf_bytes(&fields));
     store_batch_put(batch, STORE_USERS, key);
     buf_done(&fields);
@@ -56,6 +61,8 @@ static void replace_entries(struct store_batch *batch, uint32_t slot, const stru
     for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
         struct store_key old_key, key;
         bool had = entry_key(slot, old, index, &old_key), has = entry_key(slot, row, index, &key);
+
+        /* The value of an entry never changes, so an entry that keeps its key is not written again. */
         if (had && has && bytes_is_equal(key_bytes(&old_key), key_bytes(&key)))
             continue;
         if (had)
@@ -70,10 +77,13 @@ void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct
 {
     struct store_key key;
     assert(old == NULL || old->log_index == row->log_index);
+
     key_delete_job(&key, slot, row->log_index);
     record_delete_job_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_USERS, &key);
     replace_entries(batch, slot, old, row);
+
+    /* The key in the index of blocks had the user's name. A purge must remove it from the files. */
     if (old != NULL && old->blocks && !row->blocks)
         store_put_purge_marker(batch, slot, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){row->changed_index, row->changed_ms});
@@ -101,13 +111,16 @@ static enum err decode_entry(struct bytes key, struct bytes value, struct job_en
     enum err err = record_open(STORE_USERS, key, value, &reader);
     if (err != OK)
         return err;
+
     ret->began_ms = reader_varint(&reader);
     ret->id_hash = reader_le64(&reader);
     ret->erases = reader_u8(&reader) != 0;
+
     bool is_valid = reader_is_done(&reader) && key_job_entry_parse(key, &ret->name, &ret->number, &ret->log_index);
     return is_valid ? OK : ERR_CORRUPT;
 }
 
+/* Sets [lower, upper) to the keys of the index entries in `range`. */
 static void set_bounds(uint32_t slot, struct job_range range, struct store_key *lower, struct store_key *upper)
 {
     uint8_t index = (uint8_t)range.index;
@@ -116,6 +129,7 @@ static void set_bounds(uint32_t slot, struct job_range range, struct store_key *
     key_end_of_prefix(upper);
     if (range.extent == JOB_RANGE_WHOLE)
         return;
+
     struct store_key *after = range.extent == JOB_RANGE_AT ? upper : lower;
     key_job_entry(lower, slot, index, range.name, range.number, 0);
     key_job_entry(after, slot, index, range.name, range.number, UINT64_MAX);
@@ -128,6 +142,7 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
     const struct engine_ops *ops = store->engine->ops;
     struct store_key lower, upper;
     set_bounds(slot, range, &lower, &upper);
+
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
                                              key_bytes(&lower), key_bytes(&upper), false);
     enum err err = OK;
@@ -137,11 +152,13 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
         if (err != OK || !visit(arg, &entry))
             break;
     }
+
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
 }
 
-/* The jobs of a slot that a purge concerns. */
+/* The jobs of a slot that a purge concerns. Up to SINGLE_JOBS_MAX jobs get a range of keys each. More jobs share
+ * one. */
 enum { SINGLE_JOBS_MAX = 16 };
 struct changed_jobs {
     uint64_t count;
@@ -149,6 +166,7 @@ struct changed_jobs {
     struct range all;                /* the lowest and the highest log index */
 };
 
+/* A store_job_visitor that adds each job to a struct changed_jobs. */
 static bool add_changed(void *arg, const struct job_entry *entry)
 {
     struct changed_jobs *jobs = arg;
@@ -159,6 +177,7 @@ static bool add_changed(void *arg, const struct job_entry *entry)
     return true;
 }
 
+/* Adds the rows of the jobs with these log indexes to a purge. */
 static void purge_rows(struct store_purge *purge, uint32_t slot, struct range log_indexes)
 {
     struct store_key start, end;
@@ -168,7 +187,7 @@ static void purge_rows(struct store_purge *purge, uint32_t slot, struct range lo
     store_purge_add_range(purge, STORE_USERS, &start, &end);
 }
 
-/* Adds the keys from `start` to the end of an index. */
+/* Adds the keys from `start` to the end of the index `last` to a purge. */
 static void purge_through(struct store_purge *purge, uint32_t slot, const struct store_key *start, enum job_index last)
 {
     struct store_key end;
@@ -183,11 +202,13 @@ enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, ui
     enum err err = store_visit_jobs(store, NULL, slot, jobs_changed_after(purged), add_changed, &jobs);
     if (err != OK)
         return err;
+
     if (jobs.count <= SINGLE_JOBS_MAX) {
         for (uint64_t i = 0; i < jobs.count; i++)
             purge_rows(purge, slot, (struct range){jobs.first[i], jobs.first[i]});
         return OK;
     }
+
     purge_rows(purge, slot, jobs.all);
     /* So many jobs have also left many tombstones in the indexes, which would slow down scans. */
     struct store_key indexes;

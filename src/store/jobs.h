@@ -81,8 +81,9 @@ struct store_iter *store_iter_delete_jobs_before(struct store *store, const stru
  * names.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged);
-/* Adds to a purge the keys that have the names of users: the index of users, and the index of blocks. A purge needs them
- * after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys, because it must not have the name. */
+/* Adds to a purge the keys that have the names of users: the index of users, and the index of blocks. A purge needs
+ * them after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys, because it must not have the
+ * name. */
 void store_purge_add_names(struct store_purge *purge, uint32_t slot);
 
 #endif

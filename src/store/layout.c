@@ -52,6 +52,7 @@ static void add_channel(struct store_key *key, struct channel channel)
     add_u8(key, 0);
 }
 
+/* Begins a new key with this text. */
 static void add_text(struct store_key *key, const char *text)
 {
     key->len = 0;
@@ -126,6 +127,7 @@ static bool parse_last_be64(struct bytes key, size_t len, uint64_t *ret)
 
 bool key_config_parse(struct bytes key, uint64_t *ret_index)
 {
+    /* The key is: u8 kind, be16 slot, be64 log index. */
     return parse_last_be64(key, 1 + 2 + 8, ret_index);
 }
 
@@ -159,8 +161,10 @@ void key_channel_prefix(struct store_key *ret, uint32_t slot, uint32_t type, str
 
 bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel)
 {
+    /* The key is: be16 slot, u8 type, id, 0x00. */
     if (key.len < 2 + 1 + 1 || key.len > 2 + 1 + CHANNEL_ID_MAX_BYTES + 1 || key.data[key.len - 1] != 0)
         return false;
+
     *ret_slot = (uint32_t)key.data[0] << 8 | key.data[1];
     ret_channel->type = key.data[2];
     ret_channel->id = bytes_of(key.data + 3, key.len - 4);
@@ -184,6 +188,7 @@ void key_delete_record(struct store_key *ret, uint32_t slot, uint64_t log_index)
 
 bool key_delete_record_parse(struct bytes key, uint64_t *ret_log_index)
 {
+    /* The key is: be16 slot, u8 kind, be64 log index. */
     return parse_last_be64(key, 2 + 1 + 8, ret_log_index);
 }
 
@@ -198,6 +203,7 @@ void key_delete_index(struct store_key *ret, uint32_t slot, struct channel chann
 
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index)
 {
+    /* The shortest key is: be16 slot, u8 kind, a name with an empty id (u8 type, 0x00), be64 log index. */
     return key.len >= 2 + 1 + 2 + 8 && parse_last_be64(key, key.len, ret_log_index);
 }
 
@@ -232,7 +238,8 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
 
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq)
 {
-    /* not used. Without its first byte, the key has the form of a message key, with other bytes in place of the slot */
+    /* Without its first byte, the key has the form of a message key. `prefix` gets the bytes in place of the slot,
+     * and is not used. */
     uint32_t prefix;
     return key.len > 0 && key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &prefix, ret_channel, ret_seq);
 }
@@ -254,13 +261,16 @@ void key_ttl(struct store_key *ret, uint32_t slot, struct channel channel, uint6
 
 bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq)
 {
+    /* The shortest key is: be16 slot, u8 kind, a name with an empty id (u8 type, 0x00), be64 time of expiry, be64
+     * seq. */
     return key.len >= 2 + 1 + 2 + 8 + 8 && parse_last_be64(key, key.len, ret_seq) &&
            parse_last_be64(bytes_of(key.data, key.len - 8), key.len - 8, ret_expires_ms);
 }
 
 bool key_ttl_parse_channel(struct bytes key, struct channel *ret_channel)
 {
-    uint64_t expires_ms; /* without its seq, the key has the form of the key of an edit */
+    /* Without its seq, the key has the form of the key of an edit. */
+    uint64_t expires_ms;
     return key.len > 8 && key_edit_parse(bytes_of(key.data, key.len - 8), ret_channel, &expires_ms);
 }
 
@@ -292,11 +302,14 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     ret_channel->type = reader_u8(&reader);
     if (reader.failed)
         return false;
+
+    /* The channel id ends at the first 0x00. */
     const uint8_t *end = memchr(reader.at, 0, reader_left(&reader));
     if (end == NULL || end - reader.at > CHANNEL_ID_MAX_BYTES)
         return false;
     ret_channel->id = reader_bytes(&reader, (size_t)(end - reader.at));
     (void)reader_u8(&reader);
+
     ret_id->high = reader_be64(&reader);
     ret_id->low = reader_be64(&reader);
     return reader_is_done(&reader);
@@ -313,6 +326,7 @@ void key_proof(struct store_key *ret, uint32_t slot, uint8_t scope, uint64_t pur
 
 bool key_proof_parse(struct bytes key, uint8_t *ret_scope, uint64_t *ret_purged)
 {
+    /* The key is: be16 slot, u8 kind, u8 scope, be64 log index. */
     if (key.len <= 3 || key.data[2] != USERS_PROOF || key.data[3] >= PURGE_SCOPES)
         return false;
     *ret_scope = key.data[3];
@@ -329,6 +343,7 @@ void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index)
 
 bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index)
 {
+    /* The key is: be16 slot, u8 kind, be64 log index. */
     return key.len > 2 && key.data[2] == USERS_JOB && parse_last_be64(key, 2 + 1 + 8, ret_log_index);
 }
 
@@ -338,6 +353,7 @@ void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)
     ret->len = 0;
     add_be16(ret, slot);
     add_u8(ret, USERS_CHANNEL);
+
     if (from_uid.len == 0)
         return;
     add_be16(ret, (uint32_t)from_uid.len);
@@ -357,10 +373,13 @@ bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct
     (void)reader_be16(&reader);
     if (reader_u8(&reader) != USERS_CHANNEL)
         return false;
+
     *ret_from_uid = reader_bytes(&reader, reader_be16(&reader));
     ret_channel->type = reader_u8(&reader);
     if (reader.failed || ret_from_uid->len == 0 || reader_left(&reader) < 2)
         return false;
+
+    /* The rest is the channel id, and the 0x00 that ends it. */
     ret_channel->id = reader_bytes(&reader, reader_left(&reader) - 1);
     if (ret_from_uid->len > KEY_NAMES_MAX_BYTES || ret_channel->id.len > CHANNEL_ID_MAX_BYTES)
         return false;
@@ -403,6 +422,7 @@ void key_step(struct store_key *key)
 
 void key_end_of_prefix(struct store_key *key)
 {
+    /* A byte 0xff cannot be incremented, so drop it and increment the one before. */
     while (key->len > 0 && key->data[key->len - 1] == 0xff)
         key->len--;
     assert(key->len > 0);

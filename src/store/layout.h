@@ -86,7 +86,7 @@ void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_ui
 /* Prefix of the keys that list the user's channels. If from_uid is empty, the prefix for all users. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
-/* The prefix of one index of jobs (enum job_index), and an entry in it. The indexes follow the other rows of the slot. */
+/* The prefix of one index of jobs (enum job_index), and an entry in it. The indexes follow the slot's other rows. */
 void key_job_index(struct store_key *ret, uint32_t slot, uint8_t index);
 void key_job_entry(struct store_key *ret, uint32_t slot, uint8_t index, struct bytes name, uint64_t number,
                    uint64_t log_index);

@@ -10,11 +10,14 @@
 #include "store/rocks.h"
 #include "sys/file.h"
 
+/* Returns whether the file `name` is a table that is not one of the live `tables`. */
 static bool is_unused_table(const rocksdb_livefiles_t *tables, const char *name)
 {
     const char *dot = strrchr(name, '.');
     if (dot == NULL || strcmp(dot, ".sst") != 0)
         return false;
+
+    /* RocksDB's names begin with a slash. */
     for (int i = 0; i < rocksdb_livefiles_count(tables); i++)
         if (strcmp(rocksdb_livefiles_name(tables, i) + 1, name) == 0)
             return false;
@@ -25,6 +28,7 @@ static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
 {
     struct file_names names = {0};
     const rocksdb_livefiles_t *tables = rocksdb_livefiles(rocks->db);
+
     enum err err = file_list(rocks->path, &names, why);
     for (size_t i = 0; err == OK && i < names.count; i++) {
         char *path = store_path_in(rocks->path, names.items[i]);
@@ -32,11 +36,13 @@ static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
             err = file_remove_tree(path, why);
         free(path);
     }
+
     file_names_done(&names);
     rocksdb_livefiles_destroy(tables);
     return err;
 }
 
+/* Opens the store read-only to learn which tables are live, and removes the others. */
 static enum err remove_all(const char *dir, struct why *why)
 {
     struct store_options options;
@@ -44,9 +50,11 @@ static enum err remove_all(const char *dir, struct why *why)
     store_options_init(&options);
     options.dir = dir;
     options.read_only = options.accept_short_log = true;
+
     enum err err = store_open(&options, &store, why);
     if (err != OK)
         return err;
+
     err = remove_unused_tables(rocks_of(store->engine), why);
     store_close(store);
     return err;
@@ -54,10 +62,12 @@ static enum err remove_all(const char *dir, struct why *why)
 
 enum err store_remove_leftovers(const char *dir, struct why *why)
 {
+    /* A read-only open takes no lock. Without one, this could remove a table that a running node is writing. */
     int fd;
     enum err err = store_lock(dir, &fd, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
+
     err = remove_all(dir, why);
     (void)close(fd);
     return err;

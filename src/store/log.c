@@ -88,6 +88,9 @@ enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base
         raftlog_get_bounds(store->log, slot, &bounds);
     *ret_base_index = bounds.base;
     *ret_base_term = bounds.base_term;
+
+    /* The usable log ends before the first lost entry that is not applied yet. Lost entries that are applied do no
+     * harm. */
     mutex_lock(&store->applied_lock);
     uint64_t applied = store->applied[slot].index;
     mutex_unlock(&store->applied_lock);
@@ -112,6 +115,8 @@ enum err store_log_last(struct store *store, uint32_t slot, uint64_t *ret_index,
     enum err err = store_log_bounds(store, slot, &base, ret_term, ret_index);
     if (err != OK || *ret_index == base)
         return err;
+
+    /* The log is not empty, so the term is that of its last entry, not that of its base. */
     store_value_init(&value);
     err = store_get_entry(store, slot, *ret_index, &value, &entry);
     if (err == OK)
@@ -163,12 +168,16 @@ static enum err compare(struct store *store, uint32_t slot, const struct raftlog
     struct store_value value;
     struct raftlog_entry entry;
     *ret = IS_OTHER;
+
     if (applied->index > bounds->last)
         return OK;
     if (applied->index == bounds->base) {
         *ret = bounds->base_term == applied->term ? FITS : IS_OTHER;
         return OK;
     }
+
+    /* The log has an entry at the applied index. It fits if that entry has the applied term, and none up to it is
+     * lost. */
     uint64_t lost = raftlog_find_lost(store->log, slot, 0);
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
@@ -178,17 +187,21 @@ static enum err compare(struct store *store, uint32_t slot, const struct raftlog
     return err == ERR_CORRUPT ? OK : err;
 }
 
+/* Adds to the batch what makes the slot's log agree with its applied position. Fails if an entry that is still to be
+ * applied is lost, unless accepts_loss is set. */
 static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
                          struct why *why)
 {
     const struct row_applied *applied = &store->applied[slot];
     struct raftlog_bounds bounds;
     enum fit fit = FITS;
+
     raftlog_get_bounds(store->log, slot, &bounds);
     uint64_t lost = raftlog_find_lost(store->log, slot, applied->index);
     if (lost != 0 && !accepts_loss)
         return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %llu of the Raft log is damaged; " STORE_RESYNC, slot,
                        (unsigned long long)lost);
+
     if (applied->index < bounds.base || applied->index == 0) {
         /* There is nothing to compare: the slot is empty, or a full install is in progress. Reset the log only if the
          * record of its base (the position before its first entry) was lost, which leaves base_term 0. */
@@ -198,6 +211,7 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
         if (err != OK)
             return why_set(why, err, "cannot read the Raft log of slot %u", slot);
     }
+
     if (fit == IS_OTHER)
         store_reset_log(batch, slot, applied->index, applied->term);
     else if (fit == BEGINS_AFTER)
@@ -205,12 +219,14 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     return OK;
 }
 
+/* Runs fit_slot for all slots, and makes the changes: on disk, or only in memory if the store is read-only. */
 static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
     enum err err = OK;
     for (uint32_t slot = 0; err == OK && slot < store->identity.slot_count; slot++)
         err = fit_slot(store, slot, accepts_loss, batch, why);
+
     if (err == OK && is_read_only)
         raftlog_pretend(store->log, &batch->log);
     else if (err == OK && store_batch_count(batch) > 0)
@@ -219,6 +235,7 @@ static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_o
     return err;
 }
 
+/* Returns whether any slot has ever stored an entry or a hard state. */
 static bool has_entries(struct store *store)
 {
     for (uint32_t slot = 0; slot < store->identity.slot_count; slot++) {
@@ -236,12 +253,17 @@ enum err store_open_log(struct store *store, const struct store_options *options
     bool creates = store->identity.created || options->accept_short_log;
     enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,
                                 creates && !options->read_only, options->read_only, &store->log, why);
+
+    /* A read-only store can do without a Raft log. */
     if (err == ERR_NOT_FOUND && options->read_only)
         return OK;
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
+
+    /* A new database must not meet the log of an earlier one. */
     if (store->identity.created && (err == ERR_WRONG_IDENTITY || (err == OK && has_entries(store))))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
+
     return err == OK ? fit_slots(store, options->accept_short_log || options->read_only, options->read_only, why) : err;
 }

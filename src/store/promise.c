@@ -55,16 +55,20 @@ struct promise {
     struct buf record;
 };
 
+/* Returns the number of pages that slot_count slots need. */
 static uint32_t pages_of(uint32_t slot_count)
 {
     return (slot_count + PAGE_SLOTS - 1) / PAGE_SLOTS;
 }
 
+/* Returns the offset in the file of one of a page's places. */
 static uint64_t place_offset(uint32_t page, uint32_t place)
 {
     return HEAD_BYTES + ((uint64_t)page * PLACES + place) * PLACE_BYTES;
 }
 
+/* Returns the checksum of a part of the file. It includes the incarnation, so a record of another data directory is
+ * invalid. */
 static uint32_t record_crc(uint64_t incarnation, struct bytes covered)
 {
     uint8_t bound[8];
@@ -73,6 +77,7 @@ static uint32_t record_crc(uint64_t incarnation, struct bytes covered)
     return crc32c_more(crc32c(bytes_of(bound, sizeof(bound))), covered);
 }
 
+/* Appends a record: the version `number` of a page, which has PAGE_SLOTS rows. */
 static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, uint64_t number,
                           const struct promise_row *rows)
 {
@@ -80,12 +85,14 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
     buf_put_le32(buf, RECORD_MAGIC);
     buf_put_le32(buf, page);
     buf_put_le64(buf, number);
+
     for (uint32_t i = 0; i < PAGE_SLOTS; i++) {
         buf_put_le64(buf, rows[i].term);
         buf_put_le64(buf, rows[i].vote);
         buf_put_le64(buf, rows[i].last_index);
         buf_put_le64(buf, rows[i].last_term);
     }
+
     struct bytes covered = bytes_of(buf->data + start, buf->len - start);
     buf_put_le32(buf, record_crc(incarnation, covered));
 }
@@ -100,9 +107,11 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
     if (reader_le32(&reader) != RECORD_MAGIC || reader_le32(&reader) != page ||
         reader_le32(&crc) != record_crc(incarnation, covered))
         return 0;
+
     uint64_t number = reader_le64(&reader);
     if (number > RECORD_NUMBER_MAX) /* write_page never writes such a number */
         return 0;
+
     for (uint32_t i = 0; rows != NULL && i < PAGE_SLOTS; i++) {
         rows[i].term = reader_le64(&reader);
         rows[i].vote = reader_le64(&reader);
@@ -112,6 +121,7 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
     return number;
 }
 
+/* Appends zeros until the buffer has `len` bytes. */
 static void pad(struct buf *buf, size_t len)
 {
     assert(buf->len <= len);
@@ -143,6 +153,7 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
     ret->incarnation = reader_le64(&reader);
     struct bytes covered = bytes_of(file.data, (size_t)(reader.at - file.data));
     uint32_t crc = reader_le32(&reader);
+
     if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, 8)) || crc != crc32c(covered))
         return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC);
     if (version != FILE_VERSION)
@@ -170,15 +181,19 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     struct promise_row rows[PAGE_SLOTS] = {0};
     struct buf file = BUF_INIT;
     encode_head(&file, identity);
+
+    /* The first place of each page gets record 1, which promises nothing. The other two places are zeros. */
     for (uint32_t page = 0; page < pages_of(identity->slot_count); page++) {
         encode_record(&file, identity->incarnation, page, 1, rows);
         pad(&file, place_offset(page + 1, 0));
     }
+
     enum err err = engine->ops->replace_promise(engine, buf_bytes(&file), why);
     buf_done(&file);
     return err;
 }
 
+/* Loads the rows of page `number` from the newest valid record of its three places. */
 static enum err load_page(struct promise *promise, struct bytes file, uint32_t number, struct why *why)
 {
     struct page *page = &promise->pages[number];
@@ -191,12 +206,16 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t n
     if (page->numbers[page->newest] == 0)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
                        number * PAGE_SLOTS, number * PAGE_SLOTS + PAGE_SLOTS - 1);
+
     (void)decode_record(bytes_of(file.data + place_offset(number, page->newest), PLACE_BYTES), promise->incarnation,
                         number, &promise->rows[number * PAGE_SLOTS]);
+
+    /* The caller syncs the file before anything is written. */
     page->synced = page->newest;
     return OK;
 }
 
+/* Returns zeros if the cover was never written, or a power cut has torn it. */
 static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation)
 {
     struct promise_cover cover;
@@ -204,6 +223,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     cover.boot_id = reader_le64(&reader);
     cover.place = reader_le64(&reader);
     cover.was_behind = reader_u8(&reader) != 0;
+
     uint32_t crc = record_crc(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
     return reader_le32(&reader) == crc ? cover : (struct promise_cover){0};
 }
@@ -220,6 +240,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
     buf_put_le64(&buf, cover.place);
     buf_put_u8(&buf, cover.was_behind);
     buf_put_le32(&buf, record_crc(promise->incarnation, buf_bytes(&buf)));
+
     promise->cover = cover;
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&buf), COVER_AT, why);
     buf_done(&buf);
@@ -259,6 +280,7 @@ enum err promise_write_synced_batch(struct promise *promise, uint64_t number, st
     return err;
 }
 
+/* Allocates the rows and pages for the number of slots in the header. */
 static void set_up(struct promise *promise, const struct promise_head *head)
 {
     promise->incarnation = head->incarnation;
@@ -276,11 +298,13 @@ static enum err load(struct promise *promise, const struct store_identity *ident
     struct engine *engine = promise->engine;
     struct buf file = BUF_INIT;
     struct promise_head head;
+
     enum err err = engine->ops->open_promise(engine, FILE_MAX_BYTES, &file, why);
     if (err == OK)
         err = decode_head(buf_bytes(&file), &head, why);
     if (err == OK && identity != NULL)
         err = check_head(&head, identity, why);
+
     if (err == OK) {
         set_up(promise, &head);
         promise->cover = decode_cover(buf_bytes(&file), head.incarnation);
@@ -288,6 +312,7 @@ static enum err load(struct promise *promise, const struct store_identity *ident
     }
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++)
         err = load_page(promise, buf_bytes(&file), i, why);
+
     if (err == OK)
         err = engine->ops->sync_promise(engine, why);
     buf_done(&file);
@@ -300,11 +325,13 @@ enum err promise_open(struct engine *engine, const struct store_identity *identi
     struct promise *promise = alloc_zero(sizeof(*promise));
     mutex_init(&promise->lock);
     promise->engine = engine;
+
     enum err err = load(promise, identity, why);
     if (err != OK) {
         promise_close(promise);
         return err;
     }
+
     *ret_promise = promise;
     return OK;
 }
@@ -322,6 +349,7 @@ void promise_close(struct promise *promise)
 {
     if (promise == NULL)
         return;
+
     free(promise->rows);
     free(promise->pages);
     buf_done(&promise->record);
@@ -362,16 +390,21 @@ bool promise_is_dirty(const struct promise *promise)
     return is_dirty;
 }
 
+/* Writes the rows of page `number` as a new record, without a sync. The caller holds the lock. */
 static enum err write_page(struct promise *promise, uint32_t number, struct why *why)
 {
     struct page *page = &promise->pages[number];
+
+    /* Keep the newest record and the last synced one, so that a torn write damages neither. */
     uint8_t place = 0;
     while (place == page->newest || place == page->synced)
         place++;
     assert(place < PLACES);
+
     uint64_t next = page->numbers[page->newest] + 1;
     if (next > RECORD_NUMBER_MAX) /* decode_record would reject the record */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC);
+
     buf_clear(&promise->record);
     encode_record(&promise->record, promise->incarnation, number, next, &promise->rows[number * PAGE_SLOTS]);
     FAILPOINT("promise.page");
@@ -379,6 +412,7 @@ static enum err write_page(struct promise *promise, uint32_t number, struct why 
                                                        place_offset(number, place), why);
     if (err != OK)
         return err;
+
     page->numbers[place] = next;
     page->newest = place;
     page->is_dirty = false;
@@ -413,6 +447,7 @@ enum err promise_sync(struct promise *promise, struct why *why)
         return OK;
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);
+
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
         uint8_t place = before[i].newest;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements proofs.h. */
+/* Writes and reads the rows that say when all nodes had purged a slot's deletes (proofs.h). */
 #include "store/proofs.h"
 
 #include "store/internal.h"
@@ -27,6 +27,7 @@ enum err store_visit_proofs(struct store *store, const struct store_snapshot *sn
     key_proof(&lower, slot, (uint8_t)scope, from);
     key_proof(&upper, slot, (uint8_t)scope, UINT64_MAX);
     key_step(&upper);
+
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
                                              key_bytes(&lower), key_bytes(&upper), false);
     enum err err = OK;
@@ -36,6 +37,7 @@ enum err store_visit_proofs(struct store *store, const struct store_snapshot *sn
         if (err != OK || !visit(arg, &row))
             break;
     }
+
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rows that say when all nodes had purged a slot's deletes (struct row_proof). They are replicated, so every replica
- * gives the same time for a delete. Thread: as store.h. */
+/* The rows that say when all nodes had purged a slot's deletes (struct row_proof). They are replicated, so every
+ * replica gives the same time for a delete. Thread: as store.h. */
 #ifndef STORE_PROOFS_H
 #define STORE_PROOFS_H
 

@@ -38,10 +38,12 @@ enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_s
     struct store_value value;
     struct bytes bytes;
     *ret = (struct row_purge_marker){0};
+
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, kind, &value, &bytes);
     if (err == OK)
         err = decode_marker(bytes, ret);
+
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -54,6 +56,7 @@ void store_put_purged(struct store_batch *batch, uint32_t slot, enum store_slot_
     buf_done(&buf);
 }
 
+/* Returns a new key in the engine's form: the family, then `key`. The caller frees its data. */
 static struct bytes copy_key(uint8_t family, struct bytes key)
 {
     uint8_t *data = alloc(1 + key.len);
@@ -63,6 +66,7 @@ static struct bytes copy_key(uint8_t family, struct bytes key)
     return bytes_of(data, 1 + key.len);
 }
 
+/* Takes ownership of the memory of both keys. */
 static void append_range(struct store_purge *purge, struct bytes start, struct bytes end)
 {
     purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
@@ -121,8 +125,8 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
 {
     assert(family < STORE_FAMILIES);
     if (family < STORE_MESSAGES) {
-        /* These keys do not begin with the slot, and the family is small. Besides, each slot has a copy of the rules and
-         * holds, which name channels of all slots. */
+        /* These keys do not begin with the slot, and the family is small. Besides, each slot has a copy of the rules
+         * and holds, which name channels of all slots. */
         append_range(purge, copy_key((uint8_t)family, BYTES_NONE), copy_key((uint8_t)(family + 1), BYTES_NONE));
         return;
     }

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "store/internal.h"
 
+/* The key of a slot value is: u8 kind, be16 slot, u8 enum store_slot_key. */
 enum { SMALL_KEY_BYTES = 1 + 2 + 1 };
 
 static bool key_is(struct bytes key, const struct store_key *made)
@@ -24,36 +25,46 @@ bool store_is_replicated_key(uint64_t key)
     return false;
 }
 
+/* Decodes a slot value. Only replicated values are valid. */
 static enum err decode_small(struct bytes key, struct bytes value, struct store_row *ret)
 {
     if (key.len != SMALL_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
     ret->number = key.data[3];
+
+    /* Building the key again checks its first byte too. */
     struct store_key made;
     key_slot_value(&made, ret->slot, key.data[3]);
     if (!key_is(key, &made) || !store_is_replicated_key(ret->number))
         return ERR_CORRUPT;
+
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }
 
+/* Decodes a row of the delete log. Only records are valid, not the rows of their indexes. */
 static enum err decode_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
     if (key.len < 2 || !key_delete_record_parse(key, &ret->number))
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[0] << 8 | key.data[1];
+
+    /* Building the key again checks the kind of the row too. */
     struct store_key made;
     key_delete_record(&made, ret->slot, ret->number);
     if (!key_is(key, &made))
         return ERR_CORRUPT;
+
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
+/* Decodes a row of STORE_USERS: a proof, a delete job, or a user's channel. */
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
+
     if (key_proof_parse(key, &(uint8_t){0}, &ret->number)) {
         ret->kind = STORE_USERS_PROOF;
         return record_proof_decode(key, value, &ret->proof);
@@ -62,13 +73,15 @@ static enum err decode_user(struct bytes key, struct bytes value, struct store_r
         ret->kind = STORE_USERS_JOB;
         return record_delete_job_decode(key, value, &ret->delete_job);
     }
+
     ret->kind = STORE_USERS_CHANNEL;
     if (!key_user_channel_parse(key, &ret->from_uid, &ret->channel))
         return ERR_CORRUPT;
     return record_user_channel_decode(key, value, &ret->user_channel);
 }
 
-/* The code that makes keys from these names relies on their limits. */
+/* Returns whether the row has the channel that it needs, and names within their limits. The code that makes keys
+ * from these names relies on the limits. */
 static bool has_valid_names(const struct store_row *row)
 {
     bool needs_channel = row->family != STORE_SLOTS && row->family != STORE_USERS && row->family != STORE_DELETE_LOG;
@@ -116,6 +129,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     default:
         return ERR_CORRUPT;
     }
+
     if (err == OK && (!parsed || !has_valid_names(&row)))
         err = ERR_CORRUPT;
     if (err == OK)
@@ -173,6 +187,7 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
     make_key(row, &made);
     buf_clear(key);
     buf_append_bytes(key, key_bytes(&made));
+
     struct bytes bytes = key_bytes(&made);
     switch (row->family) {
     case STORE_SLOTS:
@@ -242,6 +257,8 @@ struct store_raw {
     struct store_key lower, upper;
 };
 
+/* Sets [raw->lower, raw->upper) to the keys that `range` selects. The indexes that a receiver builds itself lie
+ * outside. */
 static void set_bounds(struct store_raw *raw, const struct store_raw_range *range)
 {
     if (range->channel != NULL) {
@@ -265,6 +282,8 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_slot(&raw->upper, range->slot);
         key_end_of_prefix(&raw->upper);
     }
+
+    /* Continue after the last key that the caller already has. */
     if (range->after.len > 0 && bytes_compare(range->after, key_bytes(&raw->lower)) >= 0) {
         if (range->after.len >= KEY_MAX_BYTES) { /* `after` comes from another node, so check its length */
             raw->err = ERR_BAD_FORMAT;
@@ -284,6 +303,7 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
     raw->store = store;
     raw->family = range->family;
     set_bounds(raw, range);
+
     atomic_fetch_add(&store->open_iters, 1);
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
         struct engine *engine = store->engine;
@@ -297,6 +317,7 @@ bool store_raw_next(struct store_raw *raw)
 {
     if (raw->err != OK || raw->rows == NULL)
         return false;
+
     const struct engine_ops *ops = raw->store->engine->ops;
     if (!raw->is_started) {
         ops->iter_first(raw->rows);
@@ -306,6 +327,9 @@ bool store_raw_next(struct store_raw *raw)
     }
     if (!raw->rows->valid)
         return false;
+
+    /* Verify the checksum, so that a damaged row is not copied to another node. The length check leaves room for
+     * key_step, if this key comes back as `after`. */
     struct reader fields;
     if (raw->rows->key.len >= KEY_MAX_BYTES)
         raw->err = ERR_CORRUPT;
@@ -328,11 +352,13 @@ enum err store_raw_done(struct store_raw *raw)
 {
     if (raw == NULL)
         return OK;
+
     enum err err = raw->err;
     if (raw->rows != NULL) {
         enum err status = raw->store->engine->ops->iter_close(raw->rows);
         err = err == OK ? status : err;
     }
+
     atomic_fetch_sub(&raw->store->open_iters, 1);
     free(raw);
     return err;

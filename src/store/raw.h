@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to rows in their encoded form. Installs use it to copy a slot's applied state between nodes. It covers
  * messages, channels, deleted ranges, delete records, dedup rows, users, and the replicated values of a slot. It
- * does not cover the indexes of delete records and of jobs, which store_put_delete_record and store_put_delete_job write.
- * Reads verify the checksum of each row. Validate a row with store_row_decode before writing it.
+ * does not cover the indexes of delete records and of jobs, which store_put_delete_record and store_put_delete_job
+ * write. Reads verify the checksum of each row. Validate a row with store_row_decode before writing it.
  * Thread: as store.h. */
 #ifndef STORE_RAW_H
 #define STORE_RAW_H

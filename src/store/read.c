@@ -17,6 +17,8 @@ void store_value_done(struct store_value *value)
     buf_done(&value->extra);
 }
 
+/* A *section* lasts from a call of store_forbid_waiting(true) to the thread's next call of that function.
+ * no_wait_sections counts them. no_wait_section is the number of the current one, or 0 if the thread may wait. */
 static _Thread_local uint64_t no_wait_section, no_wait_sections;
 static _Thread_local bool would_have_waited;
 static _Thread_local atomic_uint *reads_count;
@@ -26,6 +28,7 @@ void store_count_reads(atomic_uint *count)
     reads_count = count;
 }
 
+/* Makes this thread's read count odd, and adds `step`. So step 0 marks the beginning of a read, and step 1 its end. */
 static void count_step(unsigned step)
 {
     if (reads_count != NULL) /* only this thread writes the counter */
@@ -92,6 +95,7 @@ enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *
     struct store_key key;
     struct buf raw = BUF_INIT;
     key_peer(&key, node_id);
+
     enum err err = get(store, NULL, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = record_peer_decode(key_bytes(&key), buf_bytes(&raw), ret);
@@ -116,11 +120,14 @@ enum err store_get_current(struct store *store, uint32_t slot, struct row_curren
     struct bytes bytes = BYTES_NONE;
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_CURRENT, &value, &bytes);
+
+    /* Without a row, the reader is empty and returns zeros. */
     struct reader reader = reader_of(bytes);
     ret->log_index = reader_le64(&reader);
     ret->time_ms = reader_le64(&reader);
     if (err == OK && !reader_is_done(&reader))
         err = ERR_CORRUPT;
+
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -133,6 +140,7 @@ enum err store_get_applied(struct store *store, const struct store_snapshot *sna
     assert(slot < store->identity.slot_count);
     key_applied(&key, slot);
     *ret = (struct row_applied){0};
+
     enum err err = get(store, snapshot, STORE_SLOTS, &key, &raw);
     if (err == OK)
         err = record_applied_decode(key_bytes(&key), buf_bytes(&raw), ret);
@@ -153,6 +161,7 @@ enum err store_get_message(struct store *store, const struct store_snapshot *sna
 {
     struct store_key key;
     key_channel_seq(&key, slot, channel, seq);
+
     enum err err = get(store, snapshot, STORE_MESSAGES, &key, &value->raw);
     if (err != OK)
         return err;
@@ -164,6 +173,7 @@ enum err store_get_channel(struct store *store, const struct store_snapshot *sna
 {
     struct store_key key;
     key_channel(&key, slot, channel);
+
     enum err err = get(store, snapshot, STORE_CHANNELS, &key, &value->raw);
     if (err != OK)
         return err;
@@ -175,6 +185,7 @@ enum err store_get_delete_record(struct store *store, const struct store_snapsho
 {
     struct store_key key;
     key_delete_record(&key, slot, log_index);
+
     enum err err = get(store, snapshot, STORE_DELETE_LOG, &key, &value->raw);
     if (err != OK)
         return err;
@@ -187,6 +198,7 @@ enum err store_get_dedup(struct store *store, const struct store_snapshot *snaps
     struct store_key key;
     struct buf raw = BUF_INIT;
     key_dedup(&key, slot, generation, channel, id);
+
     enum err err = get(store, snapshot, STORE_DEDUP, &key, &raw);
     if (err == OK)
         err = record_dedup_decode(key_bytes(&key), buf_bytes(&raw), ret);
@@ -200,6 +212,7 @@ enum err store_get_user_channel(struct store *store, const struct store_snapshot
     struct store_key key;
     struct buf raw = BUF_INIT;
     key_user_channel(&key, slot, from_uid, channel);
+
     enum err err = get(store, snapshot, STORE_USERS, &key, &raw);
     if (err == OK)
         err = record_user_channel_decode(key_bytes(&key), buf_bytes(&raw), ret);
@@ -235,6 +248,7 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
         ops->iter_first(iter);
     if (family != STORE_MESSAGES || iter->valid)
         ops->iter_last(iter);
+
     enum err err = ERR_NOT_FOUND;
     if (iter->valid) {
         assert(iter->key.len <= sizeof(ret_key->data));
@@ -244,6 +258,7 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
         buf_append_bytes(raw, iter->value);
         err = OK;
     }
+
     enum err status = ops->iter_close(iter);
     return status == OK ? err : status;
 }
@@ -258,6 +273,7 @@ enum err store_find_message_before(struct store *store, const struct store_snaps
         err = record_message_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
     if (err != OK)
         return err;
+
     struct channel found;
     uint32_t found_slot;
     return key_channel_seq_parse(key_bytes(&key), &found_slot, &found, ret_seq) ? OK : ERR_CORRUPT;

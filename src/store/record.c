@@ -21,12 +21,15 @@ enum err record_open(enum store_family family, struct bytes key, struct bytes va
 {
     if (value.len < 1 + RECORD_CRC_BYTES)
         return ERR_CORRUPT;
+
     struct bytes covered = bytes_of(value.data, value.len - RECORD_CRC_BYTES);
     struct reader crc = reader_of(bytes_of(value.data + covered.len, RECORD_CRC_BYTES));
     if (reader_le32(&crc) != row_crc(family, key, covered))
         return ERR_CORRUPT;
+
     if (covered.data[0] != RECORD_VERSION)
         return ERR_WRONG_FORMAT;
+
     *ret = reader_of(bytes_of(covered.data + 1, covered.len - 1));
     return OK;
 }
@@ -36,12 +39,14 @@ void record_seal(struct buf *value, enum store_family family, struct bytes key)
     buf_put_le32(value, row_crc(family, key, buf_bytes(value)));
 }
 
+/* Begins a new value, with its version. */
 static void begin(struct buf *value)
 {
     buf_clear(value);
     buf_put_u8(value, RECORD_VERSION);
 }
 
+/* Encodes or decodes the fields of one kind of row, depending on the direction of the codec. */
 typedef void record_fields(struct codec *codec, void *row);
 
 static void encode(struct buf *value, enum store_family family, struct bytes key, record_fields *fields,
@@ -57,6 +62,7 @@ static void encode(struct buf *value, enum store_family family, struct bytes key
 static enum err decode(enum store_family family, struct bytes key, struct bytes value, record_fields *fields, void *ret)
 {
     struct codec codec = {0};
+
     enum err err = record_open(family, key, value, &codec.in);
     if (err != OK)
         return err;
@@ -87,6 +93,7 @@ void record_identity_encode(struct buf *value, struct bytes key, const struct st
 
 enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret)
 {
+    /* The format is the first field. So it is known even if the other fields of another format cannot be decoded. */
     ret->format = STORE_FORMAT;
     enum err err = decode(STORE_DEFAULT, key, value, identity_fields, ret);
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
@@ -96,10 +103,12 @@ static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
     CODEC_NUMBERS(codec, &identity->boot);
+
     struct bytes starts = bytes_of(identity->starts, (size_t)identity->starts_count * STORE_NONCE_BYTES);
     codec_rest(codec, &starts);
     if (!codec_is_reading(codec))
         return;
+
     codec_check(codec, starts.len % STORE_NONCE_BYTES == 0 && starts.len <= sizeof(identity->starts));
     if (codec->in.failed)
         return;
@@ -195,6 +204,7 @@ enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *re
 }
 
 /* ---- messages --------------------------------------------------------------------------------- */
+/* A message that was only imported with edits has the log index 0, and no excess. */
 static void edit_fields(struct codec *codec, void *row)
 {
     struct row_edit *edit = row;
@@ -211,6 +221,8 @@ void record_edit_encode(struct buf *value, struct bytes key, const struct row_ed
 enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edit *ret)
 {
     enum err err = decode(STORE_INDEXES, key, value, edit_fields, ret);
+
+    /* The index lists only messages that were edited here, and these have a log index. */
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 
@@ -220,6 +232,7 @@ static void message_row_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &message->message_id, &message->timestamp_ms);
     totals_fields(codec, &message->totals);
     fields_codec(codec, message_fields(&message->body));
+
     if (message->body.edits != 0)
         edit_fields(codec, &message->edit);
 }
@@ -237,6 +250,8 @@ enum err record_message_decode(struct bytes key, struct bytes value, struct row_
     enum err err = decode(STORE_MESSAGES, key, value, message_row_fields, ret);
     if (err != OK)
         return err;
+
+    /* Put back the slot bits that record_message_encode has cleared. */
     if (key.len < 2)
         return ERR_CORRUPT;
     ret->message_id ^= message_id_of((uint32_t)key.data[0] << 8 | key.data[1], 0, 0);
@@ -252,6 +267,7 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes, &channel->delete_version, &channel->number);
     CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_position.time_ms, &channel->import_position.count);
     CODEC_NUMBERS(codec, &channel->first_deleted_end, &channel->longest_deleted.start, &channel->longest_deleted.end);
+
     struct forget_progress *forgotten = &channel->forgotten;
     CODEC_NUMBERS(codec, &forgotten->record_index, &forgotten->generation, &forgotten->id.low, &forgotten->id.high);
     codec_block(codec, &channel->skipped, SIZE_MAX);
@@ -277,6 +293,7 @@ static void deleted_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &more);
     codec_check(codec, more <= UINT64_MAX - deleted->start);
     deleted->end = deleted->start + more;
+
     totals_fields(codec, &deleted->before_start);
     totals_fields(codec, &deleted->at_end);
 }
@@ -293,10 +310,12 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
     struct row_deleted row = {0};
     struct channel channel;
     uint32_t slot;
+
     bool has_start = key_channel_seq_parse(key, &slot, &channel, &row.start);
     enum err err = decode(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
         return err;
+
     *ret = row;
     return has_start ? OK : ERR_CORRUPT;
 }
@@ -326,10 +345,15 @@ static void delete_record_fields(struct codec *codec, void *arg)
     CODEC_NUMBERS(codec, &row->deleted_at_ms);
     codec_u8(codec, &row->channel.type, UINT8_MAX);
     codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
+
+    /* The record of a forgotten channel has a trace in place of the name. */
     if (row->channel.id.len == 0)
         codec_trace(codec, &row->trace);
+
     CODEC_NUMBERS(codec, &row->deleted_count, &row->already_deleted);
     fields_codec(codec, delete_origin_fields(&row->origin));
+
+    /* A decoder learns only here how much memory the ranges need. */
     codec_count(codec, &row->ranges_count, UINT32_MAX);
     struct range *ranges = (struct range *)row->ranges;
     if (codec_is_reading(codec)) {
@@ -423,6 +447,7 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
     return err != OK || key_proof_parse(key, &ret->scope, &ret->purged) ? err : ERR_CORRUPT;
 }
 
+/* Returns whether each name in a selection's list of users has a valid length. */
 static bool are_users_valid(struct bytes users)
 {
     for (struct bytes name; selection_next_user(&users, &name);)
@@ -442,6 +467,7 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_bool(codec, &job->erases);
     codec_bool(codec, &job->is_partial);
     codec_bool(codec, &job->awaits_lift);
+
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
@@ -452,6 +478,7 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_block(codec, &job->left_rows, JOB_LIST_MAX * sizeof(uint64_t));
     codec_bool(codec, &job->lists_user_channels);
     codec_block(codec, &job->user_channels, JOB_USER_CHANNELS_MAX * sizeof(uint64_t));
+
     codec_check(codec, job->user_channels.len % sizeof(uint64_t) == 0);
     codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
     codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */

@@ -36,11 +36,13 @@ struct rocks_iter {
     size_t untimed_bytes; /* bytes stepped over since the last rocks_time_reads; see time_move */
 };
 
+/* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
 static const char *text(struct bytes bytes)
 {
     return (const char *)bytes.data;
 }
 
+/* The hit rate of the block cache is estimated from one in this many lookups. */
 enum { SAMPLE_EVERY = 61 };
 
 /* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
@@ -54,6 +56,7 @@ static void count_nothing(void)
     }
 }
 
+/* The measurement of one read, from sample_begin to sample_end. */
 struct sample {
     rocksdb_perfcontext_t *counters; /* NULL: this read is not counted */
     /* is_sampled: the read counts for the cache statistics. is_timed: rocks_wait.c times the read. */
@@ -75,12 +78,15 @@ static struct sample sample_begin(bool is_lookup)
     return sample;
 }
 
+/* Disables the counters again, and passes on what they have counted. A sampled read stands for SAMPLE_EVERY reads. */
 static void sample_end(struct rocks *rocks, struct sample sample)
 {
     if (sample.counters == NULL)
         return;
+
     rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
     uint64_t misses = rocksdb_perfcontext_metric(sample.counters, rocksdb_block_read_count);
+
     if (sample.is_timed)
         rocks_end_timed_read(rocks, misses);
     if (sample.is_sampled) {
@@ -88,6 +94,7 @@ static void sample_end(struct rocks *rocks, struct sample sample)
                          SAMPLE_EVERY * rocksdb_perfcontext_metric(sample.counters, rocksdb_block_cache_hit_count));
         atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * misses);
     }
+
     rocksdb_perfcontext_destroy(sample.counters);
 }
 
@@ -123,6 +130,7 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     bool is_new = !atomic_exchange(&rocks->is_damaged, true);
     if (rocks->is_read_only)
         return true;
+
     char *path = store_path_in(rocks->dir, "damage");
     mutex_lock(&rocks->damage_lock);
     if (!rocks->has_damage_file)
@@ -130,6 +138,8 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     bool is_saved = rocks->has_damage_file;
     mutex_unlock(&rocks->damage_lock);
     free(path);
+
+    /* A compaction that meets the damage would stop all writes, so switch compactions off. */
     if (is_new)
         rocks_switch_compactions(rocks);
     return is_saved;
@@ -144,12 +154,13 @@ enum err rocks_found_damage(struct rocks *rocks, const char *error)
 
 enum err rocks_read_error(struct rocks *rocks, char *error)
 {
+    /* These two mean that the read would need a file; see only_cached. */
     if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
-        /* the read would need a file; see only_cached */
         strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) {
         rocksdb_free(error);
         return engine_would_wait();
     }
+
     enum err err = is_corruption(error) ? rocks_found_damage(rocks, error) : ERR_DISK_FAILED;
     rocksdb_free(error);
     return err;
@@ -166,6 +177,7 @@ static enum err write_error(struct rocks *rocks, char *error, struct why *why)
     return err;
 }
 
+/* Converts and frees the error of opening the database at `path`. RocksDB gives only a text, so this searches it. */
 static enum err open_error(char *error, const char *path, struct why *why)
 {
     enum err err = ERR_DISK_FAILED;
@@ -184,6 +196,7 @@ static enum err open_error(char *error, const char *path, struct why *why)
         err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
     else
         err = why_set(why, ERR_DISK_FAILED, "%s", error);
+
     rocksdb_free(error);
     return err;
 }
@@ -269,6 +282,7 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
     struct rocks *rocks = rocks_of(engine);
     size_t bytes;
     count_nothing();
+
     (void)rocksdb_writebatch_data(rows_of(batch), &bytes);
     atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
 
@@ -328,15 +342,19 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
                           struct bytes key, struct buf *ret)
 {
     struct rocks *rocks = rocks_of(engine);
+
+    /* Most reads share rocks->newest. A snapshot, or a restriction to the cache, needs options of its own. */
     rocksdb_readoptions_t *own = NULL;
     if (rocks_avoids_files(rocks))
         own = only_cached(read_options_new(snapshot));
     else if (snapshot != NULL)
         own = read_options_new(snapshot);
+
     struct rocks_key at;
     char *error = NULL;
     count_nothing();
     rocks_key(&at, family, key);
+
     struct sample sample = sample_begin(true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found = rocksdb_get_pinned_cf(rocks->db, own != NULL ? own : rocks->newest,
@@ -344,12 +362,14 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     sample_end(rocks, sample);
     engine_note_read();
     rocks_time_reads();
+
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
         return rocks_read_error(rocks, error);
     if (found == NULL)
         return ERR_NOT_FOUND;
+
     size_t len;
     const char *data = rocksdb_pinnableslice_value(found, &len);
     buf_clear(ret);
@@ -363,6 +383,7 @@ static struct rocks_iter *iter_of(struct engine_iter *iter)
     return CONTAINER_OF(iter, struct rocks_iter, iter);
 }
 
+/* Returns read options with the iterator's bounds. They point into `it`. */
 static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, const struct engine_snapshot *snapshot,
                                                bool is_scan)
 {
@@ -380,14 +401,17 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     struct rocks *rocks = rocks_of(engine);
     struct rocks_iter *it = alloc(sizeof(*it));
     count_nothing();
+
     it->iter = (struct engine_iter){0};
     it->err = OK;
     it->untimed_bytes = 0;
     it->rocks = rocks;
+
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);
     it->options = iter_options_new(it, snapshot, is_scan);
     it->rows = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
+
     it->cache_probe = NULL;
     if (rocks_avoids_files(rocks)) {
         it->cache_probe_options = only_cached(iter_options_new(it, snapshot, is_scan));
@@ -419,8 +443,10 @@ static void settle(struct rocks_iter *it)
     }
 }
 
+/* The moves before MOVE_NEXT are seeks. The last two are steps. */
 enum move { MOVE_SEEK, MOVE_SEEK_BEFORE, MOVE_FIRST, MOVE_LAST, MOVE_NEXT, MOVE_PREV };
 
+/* Makes one move of a RocksDB iterator. `at` is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
 static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *at)
 {
     if (move == MOVE_SEEK)
@@ -452,6 +478,8 @@ static void time_move(struct rocks_iter *it, enum move move)
     }
 }
 
+/* Moves the iterator. On a thread that must not wait, a move that needs a slow file ends it with ERR_WOULD_WAIT
+ * instead. */
 static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *at)
 {
     struct rocks_iter *it = iter_of(iter);
@@ -461,6 +489,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
         it->err = engine_would_wait(); /* file reads have become slow since the iterator was opened */
     }
+
     if (it->err == OK) {
         struct sample sample = sample_begin(move < MOVE_NEXT);
         engine_begin_read();
@@ -468,6 +497,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
         sample_end(it->rocks, sample);
         engine_note_read();
     }
+
     settle(it);
     time_move(it, move);
 }
@@ -475,6 +505,8 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
 static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
 {
     struct rocks_key at;
+
+    /* The first byte of a bound is the family. */
     rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
     iter_move(iter, MOVE_SEEK, &at);
 }
@@ -482,6 +514,8 @@ static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
 static void rocks_iter_seek_before(struct engine_iter *iter, struct bytes key)
 {
     struct rocks_key at;
+
+    /* The first byte of a bound is the family. */
     rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
     iter_move(iter, MOVE_SEEK_BEFORE, &at);
 }
@@ -513,6 +547,7 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     enum err err = it->err;
     if (it->untimed_bytes > 0)
         rocks_time_reads();
+
     if (it->cache_probe != NULL) {
         rocksdb_iter_destroy(it->cache_probe);
         rocksdb_readoptions_destroy(it->cache_probe_options);
@@ -538,6 +573,7 @@ static enum err flush_column_family(struct rocks *rocks, enum rocks_column_famil
     char *error = NULL;
     rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
     rocksdb_flushoptions_set_wait(options, wait);
+
     rocksdb_flush_cf(rocks->db, options, rocks->handles[cf], &error);
     rocksdb_flushoptions_destroy(options);
     return error == NULL ? OK : write_error(rocks, error, why);
@@ -662,9 +698,11 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
         err = rocks_flush_if_space(rocks, why);
     if (err != OK)
         return err;
+
     family_keys(family, &start, &end);
     err = rocks_compact_keys(rocks, rocks_column_family_of(family), bytes_of(start.data, start.len),
                              bytes_of(end.data, end.len), why);
+
     if (rocks_background_errors(rocks) > before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;
@@ -696,8 +734,11 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
+
+    /* A failed write counts too, and so does a failure to write the file `damage`, so that store_poll reports them. */
     ret->background_errors =
         rocks_background_errors(rocks) + atomic_load(&rocks->damage_failed) + atomic_load(&rocks->has_failed_write);
+
     ret->block_cache_bytes = rocksdb_cache_get_usage(rocks->options.cache);
     ret->block_cache_limit_bytes = rocks->cache_bytes;
     ret->block_hits = atomic_load(&rocks->block_hits);
@@ -774,6 +815,7 @@ static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
 {
     char *error = NULL;
     const rocksdb_options_t *const *of_each = (const rocksdb_options_t *const *)rocks->options.column_families;
+
     if (read_only)
         rocks->db =
             rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
@@ -781,6 +823,7 @@ static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
     else
         rocks->db = rocksdb_open_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
                                                  rocks_column_family_names, of_each, rocks->handles, &error);
+
     if (error == NULL)
         return OK;
     rocks->db = NULL;
@@ -797,8 +840,8 @@ static void close_db(struct rocks *rocks)
     rocks->db = NULL;
 }
 
-/* RocksDB reads past a gap in the write-ahead log, which gives a state that never existed. If that has happened, opens the
- * database again, read-only, with only the part of the log before the gap. */
+/* RocksDB reads past a gap in the write-ahead log, which gives a state that never existed. If that has happened, opens
+ * the database again, read-only, with only the part of the log before the gap. */
 static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
 {
     uint64_t last_before_gap;
@@ -842,10 +885,13 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
                                                     .max_background_jobs = options->max_background_jobs};
 
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
+
+    /* The file `damage` keeps compactions off after a restart. */
     char *mark = store_path_in(rocks->dir, "damage");
     rocks->has_damage_file = rocks->was_damaged = file_is_there(mark);
     atomic_store(&rocks->is_damaged, rocks->was_damaged);
     free(mark);
+
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err == OK && !create && !options->read_only)
@@ -888,9 +934,11 @@ static void rocks_close(struct engine *engine)
     if (rocks->newest != NULL)
         rocksdb_readoptions_destroy(rocks->newest);
     rocks_options_done(&rocks->options);
+
     close_promise(rocks);
     mutex_done(&rocks->damage_lock);
     mutex_done(&rocks->write_lock);
+
     free(rocks->promise);
     free(rocks->path);
     free(rocks->dir);
@@ -944,6 +992,7 @@ struct engine *rocks_new(const char *dir)
     rocks->path = store_path_in(dir, "db");
     rocks->promise = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
+
     mutex_init(&rocks->damage_lock);
     mutex_init(&rocks->write_lock);
     rocks_space_init(&rocks->space);

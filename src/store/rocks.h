@@ -182,15 +182,17 @@ static inline bool rocks_span_is_empty(const struct rocks_span *span)
     return span->last.len == 0;
 }
 void rocks_span_include(struct rocks_span *span, struct bytes key); /* widens the span. The key is not empty */
-/* What a search has found. Zero it before the first search. */
+/* What a search for garbage has found: for removed rows, old versions and tombstones in tables. Zero it before the
+ * first search. */
 struct rocks_garbage {
     struct rocks_span keys; /* around all garbage */
-    /* Around the pieces of later range tombstones whose bounds may be keys of garbage. The purge's snapshot keeps them. */
+    /* Around the pieces of range tombstones that are newer than the purge's snapshot, and whose bounds may be keys of
+     * garbage. That snapshot keeps a compaction from removing them. */
     struct rocks_span later_pieces;
 };
 void rocks_garbage_done(struct rocks_garbage *garbage);
-/* Searches a range, and replaces *ret. The rows of purge->snapshot must be flushed. After store_stop_compacting, it ends
- * early and reports garbage. Errors: ERR_CORRUPT, and as file_open */
+/* Searches a range, and replaces *ret. The rows of purge->snapshot must be flushed. After store_stop_compacting, it
+ * ends early and reports garbage. Errors: ERR_CORRUPT, and as file_open */
 MUST_USE enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge,
                                      const struct store_purge_range *range, struct rocks_garbage *ret, struct why *why);
 
@@ -200,8 +202,8 @@ typedef void rocks_tombstone_visitor(void *arg, struct bytes start, struct bytes
 MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit,
                                                void *arg, struct why *why);
 
-/* rocks_selftest.c. Tests the search and the purge in a scratch database, in the subdirectory STORE_PURGE_TEST. Does nothing
- * once the test has passed. `rocks` must be open for writing. Thread: one at a time.
+/* rocks_selftest.c. Tests the search and the purge in a scratch database, in the subdirectory STORE_PURGE_TEST. Does
+ * nothing once the test has passed. `rocks` must be open for writing. Thread: one at a time.
  * Errors: ERR_NOT_SUPPORTED  a purge does not work with this RocksDB
  *         ERR_DISK_FULL      the disk has no space for the test
  *         ERR_IO             the test could not be run for another reason */
@@ -216,8 +218,8 @@ uint64_t rocks_levels_table_bytes(uint64_t all_bytes);
 void rocks_levels_init(struct rocks *rocks);
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
 uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */
-void rocks_levels_follow_writes(
-    struct rocks *rocks); /* call it regularly; ends the sizes for purges after many writes */
+/* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */
+void rocks_levels_follow_writes(struct rocks *rocks);
 
 /* rocks_wait.c. Returns true if this thread's next read must use only the block cache. Otherwise a timer runs: call
  * rocks_time_reads after one or a few reads, to detect a slow disk. */
@@ -228,8 +230,8 @@ void rocks_time_reads(void);
  * and pass the count to rocks_end_timed_read. */
 bool rocks_begin_timed_read(void);
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
-void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us,
-                         uint64_t now_us); /* a thread has slept in a file read */
+/* Records that a thread has slept for took_us in a read of a file. */
+void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us);
 
 /* rocks_purge.c. Implements the function store_purge (store.h), which erases the bytes of removed rows from the
  * files. *ret_kept names the reason why old files still exist, or is NULL when none does. */

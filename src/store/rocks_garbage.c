@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds out what a purge has yet to remove from the tables, by reading them.
  *
- * *Garbage* is what a table has, but no read returns since the purge began: removed rows, old versions of replaced rows,
- * and tombstones, whose keys have names. Later writes are hidden by the purge's snapshot, so they add no garbage. Keys
- * that have no garbage therefore stay so, and the steps of a search need not see the same tables.
+ * *Garbage* is what a table has, but no read returns since the purge began: removed rows, old versions of replaced
+ * rows, and tombstones, whose keys have names. Later writes are hidden by the purge's snapshot, so they add no garbage.
+ * Keys that have no garbage therefore stay so, and the steps of a search need not see the same tables.
  *
  * A later range tombstone can still take over the key of garbage. RocksDB cuts it where a table ends and where another
  * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports every later
@@ -36,14 +36,15 @@ struct garbage_search {
     struct bytes table_first, table_last; /* the keys of the table that is being read */
 };
 
-/* Returns whether the range tombstone that begins at `start` can cover keys with different names. A tombstone of another
- * family covers rows of one channel (store_batch_remove_range), so a cut gives it no name that it did not have. */
+/* Returns whether the range tombstone that begins at `start` can cover keys with different names. A tombstone of
+ * another family covers rows of one channel (store_batch_remove_range), so a cut gives it no name that it did not
+ * have. */
 static bool can_span_names(struct bytes start)
 {
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
-/* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the table. */
+/* A rocks_tombstone_visitor that adds a range tombstone to what the search has found, if it concerns the purge. */
 static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
@@ -51,6 +52,9 @@ static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint
     bool is_later = sequence > search->purge->change;
     if (!overlaps || (is_later && !can_span_names(start)))
         return;
+
+    /* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the
+     * table. So limit it to these keys. */
     struct bytes first = bytes_compare(start, search->table_first) > 0 ? start : search->table_first;
     struct bytes last = bytes_compare(end, search->table_last) < 0 ? end : search->table_last;
     struct rocks_span *span = is_later ? &search->found->later_pieces : &search->found->keys;
@@ -58,27 +62,32 @@ static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint
     rocks_span_include(span, last);
 }
 
+/* Searches table i for range tombstones, unless its keys lie outside the range of the search. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
     if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
         return OK;
+
     search->table_first = rocks_table_first_key(files, i);
     search->table_last = rocks_table_last_key(files, i);
     if (bytes_compare(search->table_last, search->range->start) < 0 ||
         bytes_compare(search->table_first, search->range->end) >= 0)
         return OK;
+
     char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
     enum err err = rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_tombstone, search, why);
     free(path);
     return err == ERR_CORRUPT ? rocks_found_damage(search->rocks, "cannot read the range tombstones of a table") : err;
 }
 
-/* A compaction can replace a table after it was listed. Then the tables are listed again, and the new ones are read. */
+/* Searches all tables for range tombstones. A compaction can replace a table after it was listed. Then the tables
+ * are listed again, and the new ones are read. It is an error if the same table is missing twice in a row. */
 static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
 {
     struct map *read = map_new();
     uint64_t missing = 0, missing_before;
     enum err err;
+
     do {
         const rocksdb_livefiles_t *files = rocksdb_livefiles(search->rocks->db);
         missing_before = missing;
@@ -93,25 +102,29 @@ static enum err find_range_tombstones(struct garbage_search *search, struct why 
             else
                 missing = number;
         }
+
         rocksdb_livefiles_destroy(files);
     } while (err == ERR_NOT_FOUND && missing != missing_before);
+
     map_free(read, NULL);
     return err;
 }
 
-/* Returns whether the iterator has passed a tombstone or a hidden version of a row since the counters were reset. RocksDB
- * counts both (see its perf_context.h). It also counts each step from a row to the next one. */
+/* Returns whether the iterator has passed a tombstone or a hidden version of a row since the counters were reset.
+ * RocksDB counts both (see its perf_context.h). It also counts each step from a row to the next one. */
 static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps)
 {
     return rocksdb_perfcontext_metric(counters, rocksdb_internal_delete_skipped_count) > 0 ||
            rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps;
 }
 
-/* Garbage that the iterator passes lies between the rows at which it stops. */
+/* Walks over the live rows of the range, and notes where the iterator passes garbage. That garbage lies between the
+ * key of the row before and that of the current row. The bounds of the range stand in for a missing row. */
 static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, rocksdb_perfcontext_t *counters)
 {
     struct buf before = BUF_INIT;
     set_key(&before, search->range->start);
+
     rocksdb_perfcontext_reset(counters);
     rocksdb_iter_seek_to_first(rows);
     for (uint64_t steps = 0;; steps++) {
@@ -120,12 +133,16 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
         struct bytes key = search->range->end;
         if (has_row)
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
+
+        /* A search that was given up counts the rest of the range as garbage, so that the purge does not end as
+         * complete. */
         if (is_given_up || has_passed_garbage(counters, steps)) {
             rocks_span_include(&search->found->keys, buf_bytes(&before));
             rocks_span_include(&search->found->keys, key);
             rocksdb_perfcontext_reset(counters);
             steps = 0;
         }
+
         if (!has_row)
             break;
         set_key(&before, key);
@@ -134,25 +151,31 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
     buf_done(&before);
 }
 
+/* Searches the range for removed rows, old versions and the tombstones of single rows. */
 static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
 {
     const struct store_purge_range *range = search->range;
     char *error = NULL;
+
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
     rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* or it would pass keys without counting them */
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
+
     rocksdb_column_family_handle_t *handle = search->rocks->handles[rocks_column_family_of_range(range)];
     rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(search->rocks->db, options, handle);
     rocksdb_perfcontext_t *counters = rocksdb_perfcontext_create();
+
     rocksdb_set_perf_level(ROCKS_PERF_COUNT);
     scan_rows(search, rows, counters);
     rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
+
     rocksdb_iter_get_error(rows, &error);
     rocksdb_perfcontext_destroy(counters);
     rocksdb_iter_destroy(rows);
     rocksdb_readoptions_destroy(options);
+
     if (error == NULL)
         return OK;
     (void)why_set(why, ERR_DISK_FAILED, "%s", error);

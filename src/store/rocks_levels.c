@@ -8,8 +8,8 @@
  *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
  *                table overlaps little of the next level. A bulk load would write twice as much with these sizes.
  *
- * A purge that takes steps compacts long ranges. RocksDB divides that work by the same limit of overlap, and the table at each
- * border is written twice. So such a purge gets a higher limit.
+ * A purge that takes steps compacts long ranges. RocksDB divides that work by the same limit of overlap, and the table
+ * at each border is written twice. So such a purge gets a higher limit.
  *
  * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
  * the column family `default`; the delete log always has a small base level. */
@@ -26,18 +26,20 @@ enum {
      * both is lowest if the size of a table is about the square root of this number times the size of all tables. */
     MANIFEST_WEIGHT = 1024,
     /* In a purge that takes steps: the tables of one step, and of one compaction. A compaction writes one table twice,
-     * and a step writes those of about one compaction twice. Longer steps would waste less, but erasures wait for them. */
+     * and a step writes those of about one compaction twice. Longer steps would waste less, but erasures wait for
+     * them. */
     STEP_TABLES = 128,
     STEP_OVERLAP_TABLES = 8
 };
 
 uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 {
+    /* Find the power of two that is nearest to the best size (see MANIFEST_WEIGHT). */
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
 
-    /* RocksDB ends many tables early, at a border of the next level. On average they have just over half of their size. */
+    /* RocksDB ends many tables early, at a border of the next level. On average they are just over half full. */
     while (all_bytes / (table_bytes / 2) > ROCKS_TABLES_MAX)
         table_bytes *= 2;
     return table_bytes;
@@ -62,6 +64,7 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks)
     return STEP_TABLES * table_bytes_for_purges(rocks);
 }
 
+/* Gives RocksDB these sizes, unless it has them already. The caller holds space.switching. */
 static void set_levels(struct rocks *rocks, struct rocks_levels levels)
 {
     static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
@@ -69,9 +72,11 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     const uint64_t numbers[] = {levels.base_bytes, levels.table_bytes, levels.table_factor, levels.overlap_bytes};
     char digits[ARRAY_LEN(names)][24];
     const char *values[ARRAY_LEN(names)];
+
     if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
         levels.overlap_bytes == rocks->levels.overlap_bytes)
         return;
+
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);
         values[i] = digits[i];

@@ -11,8 +11,8 @@
  *
  * atomic_flush is off: it can lose data in version 7.8, and the write-ahead log already keeps batches whole.
  *
- * max_open_files is unlimited: if version 7.8 cannot open a table during a scan, it skips the rest of that level without an
- * error, and deleted rows would be back. rocks_levels.c limits the number of tables instead.
+ * max_open_files is unlimited: if version 7.8 cannot open a table during a scan, it skips the rest of that level
+ * without an error, and deleted rows would be back. rocks_levels.c limits the number of tables instead.
  *
  * allow_fallocate is off, or each new file would take up to 35 MiB at once, even on a nearly full disk.
  *
@@ -114,8 +114,9 @@ static bool has_pseudonym(const char *key, size_t len)
 
 /* Returns whether the bloom filters of tables and memtables include this key. They include the rows with many
  * lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use). They also
- * include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row. RocksDB can exclude
- * keys from a filter only through a prefix extractor, so the store defines one whose prefix is the whole key. */
+ * include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row. RocksDB can
+ * exclude keys from a filter only through a prefix extractor, so the store defines one whose prefix is the whole
+ * key. */
 static unsigned char is_filtered(void *state, const char *key, size_t len)
 {
     (void)state;
@@ -124,6 +125,7 @@ static unsigned char is_filtered(void *state, const char *key, size_t len)
     return len > 0 && key[0] != STORE_DELETE_LOG && key[0] != STORE_INDEXES;
 }
 
+/* The prefix extractor of is_filtered: the prefix of a key is the key itself. */
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)
 {
     (void)state;
@@ -157,20 +159,24 @@ static void set_indexes(rocksdb_block_based_table_options_t *table)
     rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
 }
 
+/* Sets the format of tables, their cache and their filters. */
 static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
     rocksdb_block_based_options_set_checksum(table, ROCKS_XXH3_CHECKSUM);
     rocksdb_block_based_options_set_format_version(table, ROCKS_TABLE_FORMAT);
     rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
+
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);
+
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* owned by the table */
     /* `options` takes ownership of the prefix extractor. */
     rocksdb_options_set_prefix_extractor(
         options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key, is_filtered, is_filtered, filter_name));
+
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
 }
@@ -181,27 +187,32 @@ static enum err add_options(const char *string, rocksdb_options_t **ret, struct 
     rocksdb_options_t *options = rocksdb_options_create();
     char *error = NULL;
     rocksdb_get_options_from_string(*ret, string, options, &error);
+
     if (error != NULL) {
         (void)why_set(why, ERR_DISK_FAILED, "RocksDB refuses its options: %s", error);
         rocksdb_free(error);
         rocksdb_options_destroy(options);
         return ERR_DISK_FAILED;
     }
+
     rocksdb_options_destroy(*ret);
     *ret = options;
     return OK;
 }
 
+/* Sets the number of levels, their compression and their sizes. */
 static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 {
     int levels[LEVELS];
     for (int i = 0; i < LEVELS; i++)
         levels[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
+
     rocksdb_options_set_num_levels(options, LEVELS);
     rocksdb_options_set_compression_per_level(options, levels, LEVELS);
     /* This default applies to no level, because each has its own setting. It is set because RocksDB reports it as
      * the compression of the database. */
     rocksdb_options_set_compression(options, levels[LEVELS - 1]);
+
     rocksdb_options_set_max_bytes_for_level_base(options, sizes.base_bytes);
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);
     rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_SLOW_FILES);
@@ -235,8 +246,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
     rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
 
-    /* A node flushes long before the write-ahead log has this size (store_is_flush_due), but a restore does not. Without
-     * a limit, a few rows of the delete log would keep all files of that log. */
+    /* A node flushes long before the write-ahead log has this size (store_is_flush_due), but a restore does not.
+     * Without a limit, a few rows of the delete log would keep all files of that log. */
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
@@ -256,8 +267,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
 
 enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why)
 {
-    /* RocksDB also writes a table when one of three limits is reached. Raise each by what the old log takes of it, so that
-     * only new rows count. The smallest rows take four times as much in a memtable as in the log. */
+    /* RocksDB also writes a table when one of three limits is reached. Raise each by what the old log takes of it, so
+     * that only new rows count. The smallest rows take four times as much in a memtable as in the log. */
     uint64_t memtable_bytes = 4 * wal_bytes;
     rocksdb_options_t *db = options->db;
     rocksdb_options_set_max_total_wal_size(db, rocksdb_options_get_max_total_wal_size(db) + wal_bytes);

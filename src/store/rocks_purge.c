@@ -6,9 +6,10 @@
  *
  *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can see.
  *   2. Flush both column families, so that RocksDB deletes the write-ahead log, which has payloads too.
- *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only the
- *      search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If a later
- *      range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that tombstone.
+ *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only
+ *      the search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If
+ *      a later range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that
+ *      tombstone.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
  *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of step 3.
  *      Files are numbered in the order in which they are created.
@@ -30,11 +31,12 @@ static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "itera
  * smaller than a table costs nothing extra. */
 enum { GAP_MAX_BYTES = 2 << 20 };
 
-/* For the length of a step: even the shortest compaction rewrites some tables, and a search is faster than a compaction. */
+/* These two estimate the work of a step. Even the shortest compaction rewrites some tables, so a step has at most
+ * STEP_COMPACTIONS_MAX of them. A search is SEARCH_SPEEDUP times as fast as a compaction. */
 enum { STEP_COMPACTIONS_MAX = 16, SEARCH_SPEEDUP = 4 };
 
-/* A call compacts a range at most this often, and then leaves it to the next call. The first compaction can stop above the
- * last level, and the second can move a table there without rewriting it. */
+/* A call compacts a range at most this often, and then leaves it to the next call. The first compaction can stop above
+ * the last level, and the second can move a table there without rewriting it. */
 enum { COMPACTIONS_MAX = 3 };
 
 /* Orders ranges by column family, and then by their first keys. */
@@ -45,6 +47,7 @@ static int compare_ranges(const void *a, const void *b)
     return order != 0 ? order : bytes_compare(left->start, right->start);
 }
 
+/* Returns whether two ranges, of which `first` sorts first, overlap or are close enough to be purged as one. */
 static bool can_merge(struct rocks *rocks, const struct store_purge_range *first,
                       const struct store_purge_range *second)
 {
@@ -62,6 +65,7 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
     uint32_t count = 1;
     if (purge->ranges_count == 0)
         return;
+
     qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_ranges);
     for (uint32_t i = 1; i < purge->ranges_count; i++) {
         struct store_purge_range *last = &purge->ranges[count - 1], next = purge->ranges[i];
@@ -69,6 +73,7 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
             purge->ranges[count++] = next;
             continue;
         }
+
         bool is_longer = bytes_compare(next.end, last->end) > 0;
         free((void *)next.start.data);
         free((void *)(is_longer ? last->end : next.end).data);
@@ -113,8 +118,9 @@ static uint32_t append_parts(const struct store_purge_range *range, const struct
     return inside;
 }
 
-/* Cuts the large ranges, which must be sorted and merged. A part without garbage is then not rewritten, and a purge that
- * takes steps can pause often. The last level has most of the bytes, so it decides where. */
+/* Cuts the large ranges into parts. They must be sorted and merged. A part without garbage is then not rewritten,
+ * and a purge that takes steps can pause often. The last level has most of the bytes, so the cuts are at the borders
+ * of its tables. */
 static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -149,16 +155,19 @@ static bool is_old(const char *name, const char *prefix, const char *suffix, uin
     char *end;
     if (strncmp(name, prefix, strlen(prefix)) != 0)
         return false;
+
     name += strlen(prefix);
     *ret_number = strtoull(name, &end, 10);
     return end != name && strcmp(end, suffix) == 0 && *ret_number <= newest;
 }
 
+/* Sets *ret to the highest number of the database's files that are named prefix, number, suffix; 0: there is none. */
 static enum err find_newest(struct rocks *rocks, const char *prefix, const char *suffix, uint64_t *ret, struct why *why)
 {
     struct file_names names = {0};
     uint64_t number;
     enum err err = file_list(rocks->path, &names, why);
+
     *ret = 0;
     for (size_t i = 0; i < names.count; i++)
         if (is_old(names.items[i], prefix, suffix, UINT64_MAX, &number))
@@ -168,12 +177,13 @@ static enum err find_newest(struct rocks *rocks, const char *prefix, const char 
 }
 
 /* RocksDB 7 compacts a span only down to the lowest level that has one of its keys, but keeps a tombstone while a table
- * below has keys on both sides of it. So this function widens the span to the first key of a table in the last level: of the
- * last table that begins before the span ends, or else of the first table. */
+ * below has keys on both sides of it. So this function widens the span to the first key of a table in the last level:
+ * of the last table that begins before the span ends, or else of the first table. */
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct bytes before = BYTES_NONE, after = BYTES_NONE;
+
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
         if (!is_in_last_level(rocks, files, i, cf))
             continue;
@@ -184,6 +194,7 @@ static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf
         if (!is_before && (after.len == 0 || bytes_compare(key, after) < 0))
             after = key;
     }
+
     if (before.len > 0 || after.len > 0)
         rocks_span_include(span, before.len > 0 ? before : after);
     rocksdb_livefiles_destroy(files);
@@ -198,6 +209,7 @@ enum cleaning {
     CLEAN_TOO_OLD     /* only pieces of later range tombstones are left, which need a newer snapshot */
 };
 
+/* Gives the purge a new snapshot of the store, and frees its old one. */
 static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
@@ -206,7 +218,8 @@ static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
     purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
 }
 
-/* Returns whether no check, backup or copy holds a snapshot. Those of reads come and go, so it looks several times. */
+/* Returns whether the purge has the only snapshot, so that no check, backup or copy holds one. The snapshots of
+ * reads come and go, so it looks several times. */
 static bool has_only_own_snapshot(struct rocks *rocks)
 {
     enum { LOOKS = 10, PAUSE_US = 1000 };
@@ -218,7 +231,8 @@ static bool has_only_own_snapshot(struct rocks *rocks)
     return false;
 }
 
-/* Compacts the garbage of a range. With CLEAN_TOO_OLD, the range is replaced by the keys of the pieces. */
+/* Compacts a range until a search finds no garbage in it, at most COMPACTIONS_MAX times. With CLEAN_TOO_OLD, the
+ * range is replaced by the keys of the pieces of later range tombstones. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
@@ -229,9 +243,9 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* The search of a long range takes a while. Tombstones that came meanwhile are newer than the snapshot, so they would
-     * reach the last level, and RocksDB would later rewrite each of those tables once more. A newer snapshot hides
-     * nothing from the next search that the old one has shown. But the purge would have to wait for any other. */
+    /* The search of a long range takes a while. Tombstones that came meanwhile are newer than the snapshot, so they
+     * would reach the last level, and RocksDB would later rewrite each of those tables once more. A newer snapshot
+     * hides nothing from the next search that the old one has shown. But the purge would have to wait for any other. */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_only_own_snapshot(rocks))
         take_snapshot(rocks, purge);
 
@@ -254,7 +268,7 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     return err;
 }
 
-/* Step 3, for the ranges that are not clean yet. */
+/* Does step 3 (see the top of this file) for the ranges that are not clean yet. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     if (!purge->is_planned) {
@@ -301,27 +315,33 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
     return err == OK ? flush_anyway(rocks, why) : err;
 }
 
-/* Makes RocksDB delete old files that nothing needs any more. It looks for some of them only after a flush or compaction,
- * for example for a table whose last reader was a lookup, and an idle node has neither. So this function forces a
- * flush, at the 1st, 2nd, 4th, 8th, ... call. */
+/* Makes RocksDB delete old files that nothing needs any more. It looks for some of them only after a flush or
+ * compaction, for example for a table whose last reader was a lookup, and an idle node has neither. So this function
+ * forces a flush, at the 1st, 2nd, 4th, 8th, ... call. */
 static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     uint64_t seen = ++purge->unused_seen;
+
+    /* The test is true if `seen` is a power of two. */
     return (seen & (seen - 1)) == 0 ? flush_anyway(rocks, why) : OK;
 }
 
-/* Returns whether a reader uses tables that were replaced. Otherwise each column family has only its current version. */
+/* Returns whether a reader uses tables that were replaced. Otherwise each column family has one live version. */
 static bool has_old_reader(struct rocks *rocks)
 {
     return rocks_property_sum(rocks, "rocksdb.num-live-versions") > ROCKS_COLUMN_FAMILIES;
 }
 
+/* Does steps 2 to 4. Sets purge->is_rewritten if all ranges are clean. */
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     uint64_t errors = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
+
+    /* Note the newest file of the write-ahead log before the flush. Step 5 waits until it and all older ones are
+     * gone. */
     enum err err = find_newest(rocks, "", ".log", &purge->log, why);
     if (err == OK)
         err = rocks_flush_if_space(rocks, why);
@@ -333,6 +353,8 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cle
     if (err == OK && is_clean)
         err = renew_manifest(rocks, purge, why);
     purge->is_rewritten = err == OK && is_clean;
+
+    /* The C API does not return the error of a compaction. Only this counter shows it. */
     return rocks_background_errors(rocks) == errors ? err : why_set(why, ERR_DISK_FAILED, "a compaction failed");
 }
 
@@ -363,8 +385,10 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct map *live = index_tables(files);
     const char *kept = NULL;
-    /* Any table from before the end of the compactions may be a copy of purged rows. Their MANIFEST is newer. */
+    /* Any table from before the end of the compactions may be a copy of purged rows. purge->manifest was created
+     * after these tables, so their numbers are lower. */
     uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
+
     for (size_t i = 0; i < names->count && kept == NULL; i++)
         if (is_old(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
@@ -372,16 +396,19 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
             kept = kept_by_log;
         else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";
+
     map_free(live, NULL);
     rocksdb_livefiles_destroy(files);
     return kept;
 }
 
-/* Steps 1 to 4. Sets *ret_kept if they must be repeated. */
+/* Does steps 1 to 4. Sets *ret_kept if they must be repeated. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     if (purge->snapshot == NULL)
         take_snapshot(rocks, purge);
+
+    /* A snapshot from before the purge began can still see the rows, so a compaction would keep them. */
     uint64_t oldest = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
     if (oldest != 0 && oldest < purge->change) {
         *ret_kept = "snapshot";
@@ -404,6 +431,7 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     struct rocks *rocks = rocks_of(engine);
     struct file_names names = {0};
     *ret_kept = NULL;
+
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
         err = rocks_test_purge(rocks, why);
@@ -411,6 +439,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
         err = try_rewrite(rocks, purge, ret_kept, why);
     if (err != OK || *ret_kept != NULL)
         return err;
+
+    /* Step 5: the purge is complete only when the old files are gone. */
     err = file_list(rocks->path, &names, why);
     if (err == OK)
         *ret_kept = find_old_files(rocks, purge, &names);
@@ -418,6 +448,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
+
+    /* If nothing uses an old file any more, RocksDB has only not looked for it yet. */
     bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
     if (err == OK && is_unused)
         err = remove_unused(rocks, purge, why);

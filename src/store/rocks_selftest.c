@@ -4,7 +4,7 @@
  * A purge relies on things that RocksDB does not promise: on its performance counters, on the format of its tables, and
  * on when it begins a new MANIFEST. The library can be built without the counters, and can be replaced after Lethe was
  * built. The search (rocks_garbage.c) would then take "nothing counted" for "clean", and the node would sign a false
- * certificate. So no purge runs before this test has passed:
+ * certificate of erasure. So no purge runs before this test has passed:
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
  *   2. Search each slot. The search must find each kind, and nothing in a slot that has only live rows.
@@ -38,6 +38,7 @@ static const char secret[] = "q7Zk2Xw9Lr4Vb8Nj";
 #define UNFIT "this RocksDB cannot erase safely, use that of Debian 12 or 13: "
 
 /* ---- planting ----------------------------------------------------------------------------------- */
+/* Builds the key of message 1 of the channel `name`, in the slot of the sample. */
 static struct bytes key_of(struct store_key *ret, enum sample sample, const char *name)
 {
     key_channel_seq(ret, sample, (struct channel){1, bytes_of_string(name)}, 1);
@@ -51,6 +52,7 @@ static void put_row(struct engine *engine, struct engine_batch *batch, enum samp
     engine->ops->batch_put(engine, batch, STORE_MESSAGES, key_of(&key, sample, name), bytes_of_string(value));
 }
 
+/* Writes the batch, empties it, and flushes its rows to a table of their own. */
 static enum err write_table(struct engine *engine, struct engine_batch *batch, struct why *why)
 {
     enum err err = engine->ops->write(engine, batch, false, why);
@@ -85,6 +87,7 @@ static enum err plant(struct engine *engine, struct why *why)
 }
 
 /* ---- the search --------------------------------------------------------------------------------- */
+/* Checks that the search finds garbage in the slot of a sample, or none if the sample is LIVE_ROWS. */
 static enum err check_search(struct rocks *scratch, enum sample sample, struct why *why)
 {
     struct store_purge purge = {.engine = &scratch->engine};
@@ -156,6 +159,7 @@ static enum err check_files(const char *dir, struct why *why)
 }
 
 /* ---- the whole test ----------------------------------------------------------------------------- */
+/* Runs the three steps of the test in a new scratch database in `dir`, which gets the sizes of `rocks`. */
 static enum err test_in(const struct rocks *rocks, const char *dir, struct why *why)
 {
     struct engine *engine = rocks_new(dir);
@@ -195,7 +199,8 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     if (err == OK || err == ERR_NOT_SUPPORTED)
         return err;
 
-    /* Another program can fill the disk during the test. No other error may pass for one of the real database. */
+    /* Another program can fill the disk during the test. Any other error becomes ERR_IO, so that no caller mistakes
+     * it for an error of the real database. */
     if (err == ERR_DISK_FULL || !rocks_has_space(rocks, SCRATCH_BYTES))
         return rocks_no_space(why);
     (void)why_wrap(why, "cannot test the purge");

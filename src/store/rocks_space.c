@@ -21,6 +21,8 @@ enum {
     SWITCH_BYTES = 1 << 20 /* free space needed to change an option, because RocksDB then writes to two files */
 };
 
+/* Returns the free space on the disk of the data directory. If that is unknown, it returns UINT64_MAX, so nothing
+ * stops. */
 static uint64_t free_bytes(const struct rocks *rocks)
 {
     struct file_disk disk;
@@ -50,6 +52,8 @@ bool rocks_may_flush(struct rocks *rocks)
 /* Returns the size of level 0 plus that of the next level that has tables, or UINT64_MAX if it is unknown. */
 static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
+    /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
+     * is added to each size, because it is rounded. */
     char *table = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;
     for (const char *line = table; line != NULL; line = strchr(line + 1, '\n')) {
@@ -60,6 +64,7 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
         if (level > 0 && files > 0)
             break;
     }
+
     rocksdb_free(table);
     return bytes;
 }
@@ -98,6 +103,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
     char *error = NULL;
     if (free_bytes(rocks) < SWITCH_BYTES)
         return false;
+
     rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
     if (error != NULL) { /* the next write to the database will fail too, and report the cause */
         atomic_store(&rocks->damage_failed, true);
@@ -111,6 +117,7 @@ void rocks_switch_compactions(struct rocks *rocks)
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->switching);
     bool is_on = may_compact(rocks);
+
     const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
         if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, 1, &name, &value))
@@ -125,8 +132,9 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
     if (rocks_has_space(rocks, needed + all_compaction_bytes(rocks)))
         return true;
 
-    /* The rows and an automatic compaction must not both count on the same free space. An install fills the disk faster
-     * than the watching thread looks, so decide now whether one may still begin, and leave its space to one that has. */
+    /* The rows and an automatic compaction must not both count on the same free space. An install fills the disk
+     * faster than the watching thread checks it. So decide at once whether a compaction may still begin, and leave
+     * the space to one that is running. */
     rocks_switch_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
     return !is_compacting && rocks_has_space(rocks, needed);
@@ -146,10 +154,13 @@ static void watch(void *arg)
             space->has_stopped = true;
             rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
+
+        /* Do this about every IDLE_MS, although the thread wakes more often during a manual compaction. */
         if (!space->is_watching || checks % (IDLE_MS / WATCH_MS) == 0) {
             rocks_switch_compactions(rocks);
             rocks_levels_follow_writes(rocks);
         }
+
         cond_wait_for(&space->changed, &space->lock, space->is_watching ? WATCH_MS : IDLE_MS);
     }
     mutex_unlock(&space->lock);
@@ -180,11 +191,15 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
     struct rocks_space *space = &rocks->space;
     if (!rocks_has_space(rocks, 0))
         return rocks_no_space(why);
+
+    /* Have the thread `watch` check the free space while the compaction runs. */
     mutex_lock(&space->lock);
     space->is_watching = true;
     cond_signal(&space->changed);
     mutex_unlock(&space->lock);
+
     compact(rocks, cf, start, end);
+
     mutex_lock(&space->lock);
     bool was_stopped = space->has_stopped;
     if (was_stopped) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */
@@ -223,6 +238,7 @@ void rocks_space_stop(struct rocks_space *space)
     cond_signal(&space->changed);
     mutex_unlock(&space->lock);
     thread_join(&space->thread);
+
     cond_done(&space->changed);
     mutex_done(&space->switching);
     mutex_done(&space->lock);

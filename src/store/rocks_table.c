@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the range tombstones of a table from its file, because no function of RocksDB's C API shows them.
  *
- * The format is RocksDB's BlockBasedTable in the version that rocks_options.c selects. The file ends with a footer, which
- * points to the metaindex block. If the table has range tombstones, that block points to the block that lists them.
- * Neither block is compressed, and their keys are stored whole. */
+ * The format is RocksDB's BlockBasedTable in the version that rocks_options.c selects. The file ends with a footer,
+ * which points to the metaindex block. If the table has range tombstones, that block points to the block that lists
+ * them. Neither block is compressed, and their keys are stored whole. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -27,11 +27,13 @@ struct table_file {
     struct buf read; /* the result of the last read */
 };
 
+/* Reads `len` bytes at `offset` into file->read. Returns ERR_CORRUPT if the file does not have them. */
 static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, struct why *why)
 {
     size_t got;
     if (len > file->bytes || offset > file->bytes - len)
         return ERR_CORRUPT;
+
     buf_clear(&file->read);
     enum err err = file_pread(file->fd, buf_extend(&file->read, len), len, offset, &got, why);
     return err == OK && got != len ? ERR_CORRUPT : err;
@@ -45,6 +47,7 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     uint64_t len = reader_varint(&place);
     if (place.failed || len < 4 || len > file->bytes)
         return ERR_CORRUPT;
+
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);
     if (err != OK)
         return err;
@@ -53,53 +56,65 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     uint64_t array_bytes = 4 * (reader_le32(&end) + UINT64_C(1));
     bool is_compressed = reader_u8(&end) != 0;
     bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->read.data, len), 0);
+
     if (is_compressed || !is_intact || array_bytes > len)
         return ERR_CORRUPT;
     *ret_entries = reader_of(bytes_of(file->read.data, len - array_bytes));
     return OK;
 }
 
-/* Returns false at the end of the block, and after an error. reader_is_done tells which. */
+/* Reads the next key and value of a block. Returns false at the end of the block, and after an error. reader_is_done
+ * tells which. */
 static bool next_entry(struct reader *entries, struct bytes *ret_key, struct bytes *ret_value)
 {
     if (entries->failed || reader_left(entries) == 0)
         return false;
+
     uint64_t shared_len = reader_varint(entries);
     uint64_t key_len = reader_varint(entries);
     uint64_t value_len = reader_varint(entries);
     *ret_key = reader_bytes(entries, key_len);
     *ret_value = reader_bytes(entries, value_len);
+
+    /* In these blocks, no key shares a prefix with the one before it. */
     entries->failed |= shared_len != 0;
     return !entries->failed;
 }
 
+/* Checks the footer, and reads the block that lists the table's other blocks by name. */
 static enum err read_metaindex(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
     enum err err = read_at(file, file->bytes - FOOTER_BYTES, FOOTER_BYTES, why);
     if (err != OK)
         return err;
+
     struct reader footer = reader_of(buf_bytes(&file->read));
     uint8_t checksum_type = reader_u8(&footer);
     struct bytes handles = reader_bytes(&footer, HANDLES_BYTES);
     uint32_t format = reader_le32(&footer);
     if (checksum_type != ROCKS_XXH3_CHECKSUM || format != ROCKS_TABLE_FORMAT || reader_le64(&footer) != table_magic)
         return ERR_CORRUPT;
+
+    /* The first of the two handles is that of the metaindex block. */
     return read_block(file, handles, ret_entries, why);
 }
 
-/* Leaves *ret_entries empty if the table has no range tombstones. */
+/* Reads the block of range tombstones. Leaves *ret_entries empty if the table has none. */
 static enum err read_tombstones(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
     struct bytes name, handle;
     enum err err = read_metaindex(file, ret_entries, why);
     if (err != OK)
         return err;
+
     while (next_entry(ret_entries, &name, &handle))
         if (bytes_is_equal(name, bytes_of_string("rocksdb.range_del")))
             return read_block(file, handle, ret_entries, why);
     return reader_is_done(ret_entries) ? OK : ERR_CORRUPT;
 }
 
+/* Calls `visit` for each entry of the block of range tombstones. The key of an entry has the start, and its value
+ * the end. */
 static enum err visit_entries(struct reader *entries, rocks_tombstone_visitor *visit, void *arg)
 {
     struct bytes key, end;
@@ -121,9 +136,11 @@ enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_to
     enum err err = file_open(path, O_RDONLY, 0, &file.fd, why);
     if (err != OK)
         return err;
+
     err = read_tombstones(&file, &entries, why);
     if (err == OK)
         err = visit_entries(&entries, visit, arg);
+
     close(file.fd);
     buf_done(&file.read);
     return err == ERR_CORRUPT ? why_set(why, err, "cannot read the range tombstones of '%s'", path) : err;

@@ -3,8 +3,8 @@
  *
  * RocksDB can only tell whether a block is in its own cache. Other blocks are often in the page cache, and reading
  * them from there costs less than passing the read to another thread. So such threads read files as long as they
- * sleep in these reads for only a small share of the time. Above that share, all of them use only the block cache. A few
- * slow reads, as even a fast disk has them, stay below it.
+ * sleep in these reads for only a small share of the time. Above that share, all of them use only the block cache. A
+ * few slow reads, as even a fast disk has them, stay below it.
  *
  * A thread also sleeps when it waits for a lock. Telling that apart from a file read costs time. So a thread does it
  * only for a while after any long sleep: it then times each read individually, and has RocksDB count the blocks read
@@ -14,14 +14,15 @@
 
 enum {
     SLOW_US = 50, /* a read from the page cache takes less than this */
-    /* Each slow read is a debt, which is paid off after this many times its duration. So the threads lose at most 1 % of
-     * their time. */
+    /* Each slow read is a debt, which is paid off after this many times its duration. So the threads lose at most 1 %
+     * of their time. */
     DEBT_FACTOR = 100,
     DEBT_ALLOWED_US = 20000 * DEBT_FACTOR, /* files are avoided while the debt is higher: after 20 ms of slow reads */
     DEBT_MAX_US = DEBT_ALLOWED_US + 10000000,
     TIMED_READS = 1000 /* number of reads that are timed individually after a long sleep */
 };
 
+/* What this thread knows about its recent reads. */
 static _Thread_local struct {
     uint64_t section;     /* the value of engine_no_wait_section when the fields below were set */
     uint64_t read_us;     /* when the last read ended */
@@ -34,14 +35,21 @@ bool rocks_avoids_files(struct rocks *rocks)
     uint64_t section = engine_no_wait_section();
     if (section == 0)
         return false;
+
+    /* The debt is the time from now until paid_us. While it is too high, this thread reads no files, and times
+     * nothing. */
     uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
     uint64_t now_us = paid_us == 0 ? 0 : clock_mono_us();
     if (paid_us > now_us + DEBT_ALLOWED_US) {
         watch.section = 0;
         return true;
     }
+
+    /* Reset a debt that is paid off, so that later calls need not read the clock. */
     if (paid_us != 0 && paid_us <= now_us)
         atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
+
+    /* Start the timer at the first read since store_forbid_waiting, or since files were avoided. */
     if (watch.section != section) {
         watch.section = section;
         watch.sleeps = thread_block_count();
@@ -54,10 +62,13 @@ void rocks_time_reads(void)
 {
     if (watch.section == 0 || watch.section != engine_no_wait_section())
         return;
+
     uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
     watch.read_us = now_us;
     if (took_us < SLOW_US)
         return;
+
+    /* The reads were slow. If the thread has slept in them, time the next ones individually to find out why. */
     uint64_t sleeps = thread_block_count(); /* preemption does not count as a sleep */
     if (sleeps != watch.sleeps)
         watch.timed_reads = TIMED_READS;
@@ -68,6 +79,7 @@ bool rocks_begin_timed_read(void)
 {
     if (watch.timed_reads == 0 || watch.section == 0 || watch.section != engine_no_wait_section())
         return false;
+
     watch.timed_reads--;
     watch.sleeps = thread_block_count();
     watch.read_us = clock_mono_us();
@@ -86,6 +98,8 @@ void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)
 {
     uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
+
+    /* Only a slow read that has used a file, and in which the thread has slept, is the fault of the disk. */
     if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != watch.sleeps)
         rocks_add_slow_read(rocks, took_us, now_us);
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Numbers the batches, so that a start can tell whether the write-ahead log has lost some.
  *
- * RocksDB flushes each column family by itself. Only the write-ahead log keeps a batch whole that has rows of both, such
- * as a delete with its record. But RocksDB opens a database without an error if a file of that log is missing or cut. One
- * column family can then have batches that the other lacks, or both can lack batches in the middle.
+ * RocksDB flushes each column family by itself. Only the write-ahead log keeps a batch whole that has rows of both,
+ * such as a delete with its record. But RocksDB opens a database without an error if a file of that log is missing or
+ * cut. One column family can then have batches that the other lacks, or both can lack batches in the middle.
  *
  * So in each column family, batch n adds a *batch marker* with the number n, and removes marker n - 1:
  *
@@ -23,6 +23,7 @@
 #include "store/internal.h"
 #include "store/rocks.h"
 
+/* Builds the key of the batch marker with this number. */
 static void marker_key(struct rocks_key *ret, uint64_t number)
 {
     struct store_key key;
@@ -67,6 +68,7 @@ struct markers {
     uint64_t lowest, second_lowest, highest;
 };
 
+/* Counts the batch markers of a column family, and notes the numbers of the first two and of the last. */
 static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, struct markers *ret)
 {
     struct rocks_key first, end;
@@ -98,6 +100,7 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
     return error == NULL ? err : rocks_read_error(rocks, error);
 }
 
+/* Returns whether a column family lacks a batch before its last one. Without a gap, it has marker 0 and one other. */
 static bool has_gap(const struct markers *markers)
 {
     if (markers->count == 0) /* a new database */
@@ -134,6 +137,8 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
         if (read_markers(rocks_of(engine), cf, &markers[cf]) != OK) /* rocks_read_last_batch reports the error */
             return false;
+
+        /* A gap in the middle leaves marker 0, the last marker before the gap, and at least one more. */
         if (markers[cf].lowest != 0 || markers[cf].count <= 2)
             return false;
     }

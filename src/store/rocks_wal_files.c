@@ -2,9 +2,9 @@
 /* The files of RocksDB's write-ahead log, db/NUMBER.log, while the database is closed. Only rocks_wal_bytes may also be
  * called while it is open.
  *
- * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is one
- * record, which is divided into fragments so that none crosses the end of a block. This file reads them only to find where
- * a batch ends. */
+ * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
+ * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
+ * find where a batch ends. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -26,6 +26,7 @@ enum {
 
 enum fragment_type { FRAGMENT_WHOLE = 1, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
 
+/* Orders file names for qsort by the numbers with which they begin. */
 static int compare_numbers(const void *a, const void *b)
 {
     unsigned long long left = strtoull(*(char *const *)a, NULL, 10), right = strtoull(*(char *const *)b, NULL, 10);
@@ -42,6 +43,7 @@ static enum err list_files(const char *db_path, struct file_names *ret, struct w
     if (ret->count > 0)
         qsort(ret->items, ret->count, sizeof(*ret->items), compare_numbers);
 
+    /* Keep only the names NUMBER.log, and turn them into paths. */
     size_t count = 0;
     for (size_t i = 0; i < ret->count; i++) {
         char *name = ret->items[i];
@@ -154,7 +156,7 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
     return OK;
 }
 
-/* Errors: as read_fragment */
+/* Reads the fragments of the next record into reader->record. Errors: as read_fragment */
 static enum err read_record(struct wal_reader *reader, struct why *why)
 {
     buf_clear(&reader->record);
@@ -193,8 +195,8 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->path, &ret->files, why);
 
-    /* Go back from the newest file to the first one with a batch that stays. Older files are left alone: they may end with
-     * batches that an earlier start has skipped, whose numbers were used again. */
+    /* Go back from the newest file to the first one with a batch that stays. Older files are left alone: they may end
+     * with batches that an earlier start has skipped, whose numbers were used again. */
     ret->last_file = ret->files.count;
     while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
         const char *path = ret->files.items[--ret->last_file];
@@ -292,7 +294,8 @@ static enum err add_to_preview(struct rocks_wal_preview *preview, const struct r
 
 enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why)
 {
-    /* The data directory must not change, and its disk may be full. Containers without a writable /tmp have /dev/shm. */
+    /* The data directory must not change, and its disk may be full. Containers without a writable /tmp have
+     * /dev/shm. */
     char dir[] = "/dev/shm/lethe-wal-XXXXXX";
     *ret = (struct rocks_wal_preview){0};
     if (mkdtemp(dir) == NULL)

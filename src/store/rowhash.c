@@ -40,12 +40,14 @@ static void add_hash(struct hash_input *input, struct hash128 hash)
     add_number(input, hash.high);
 }
 
+/* Adds a string of any length, as its length and its hash. */
 static void add_slice(struct hash_input *input, struct bytes bytes)
 {
     add_number(input, bytes.len);
     add_hash(input, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, KEY_SLICE));
 }
 
+/* Adds a bit mask of the fields that are present, and then each of them. */
 FIELDS_INLINE void add_fields(struct hash_input *input, struct fields fields)
 {
     uint32_t present = fields_present(fields);
@@ -66,6 +68,7 @@ static void add_totals(struct hash_input *input, const struct totals *totals)
     add_hash(input, totals->digest);
 }
 
+/* Begins the input of a row with its slot and its channel. */
 static void begin(struct hash_input *input, uint32_t slot, struct channel channel)
 {
     input->len = 0;
@@ -73,6 +76,7 @@ static void begin(struct hash_input *input, uint32_t slot, struct channel channe
     add_slice(input, channel.id);
 }
 
+/* Returns the hash of the input. `key` is the KEY_* constant of the kind of row. */
 static struct hash128 end(const struct hash_input *input, uint64_t key)
 {
     return hash128_of(bytes_of(input->data, input->len), key);
@@ -140,13 +144,16 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_number(&input, row->already_deleted);
     add_fields(&input, delete_origin_fields(&row->origin));
     add_number(&input, row->ranges_count);
+
+    /* The record of a forgotten channel has a trace in place of the name. */
     if (row->channel.id.len == 0) {
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
         add_slice(&input, row->trace.token_prefix);
         add_slice(&input, row->trace.foreign_consumers);
     }
-    /* Chains the hashes of the ranges, because their number varies. */
+    /* The number of ranges has no limit, but the input has. So their hashes are chained, and only the result is
+     * added. */
     struct hash128 chain = {0, 0};
     for (uint32_t i = 0; i < row->ranges_count; i++) {
         struct hash_input link;
@@ -156,6 +163,7 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
         add_number(&link, row->ranges[i].end);
         chain = end(&link, KEY_DELETE_RECORD);
     }
+
     add_hash(&input, chain);
     return end(&input, KEY_DELETE_RECORD);
 }
@@ -165,16 +173,20 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct hash_input input = {0};
+
+    /* The lengths come first, so that different names cannot give the same bytes. */
     add_number(&input, channel.type);
     add_number(&input, channel.id.len);
     add_number(&input, from_uid.len);
     const struct bytes parts[] = {bytes_of(input.data, input.len), channel.id, from_uid, client_msg_no};
+
     uint8_t digest[SHA256_DIGEST_LENGTH];
     SHA256_CTX sha;
     SHA256_Init(&sha);
     for (size_t i = 0; i < ARRAY_LEN(parts); i++)
         SHA256_Update(&sha, parts[i].data, parts[i].len);
     SHA256_Final(digest, &sha);
+
     struct reader reader = reader_of(bytes_of(digest, sizeof(digest)));
     uint64_t high = reader_be64(&reader);
     return (struct hash128){.low = reader_be64(&reader), .high = high};

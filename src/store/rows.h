@@ -86,6 +86,8 @@ struct row_deleted {
 static inline void row_channel_note_deleted_range(struct row_channel *row, const struct row_deleted *deleted_range)
 {
     struct range *longest = &row->longest_deleted;
+
+    /* `more` and `most` are the lengths of the new and of the longest range, each minus one. */
     uint64_t more = deleted_range->end - deleted_range->start, most = longest->end - longest->start;
     if (deleted_range->start == 1)
         row->first_deleted_end = MAX(row->first_deleted_end, deleted_range->end);
@@ -103,8 +105,9 @@ struct row_delete_record {
     struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
 };
 
-/* Whether the record only notes a request that has found its messages gone. Nothing has changed, so readers and consumers
- * do not hear of it. Only such a record may have no ranges. An erasure of seqs is no note: consumers must confirm it. */
+/* Returns whether the record is a *note*: it only records a request whose messages were already gone. Nothing has
+ * changed, so readers and consumers do not hear of it. Only a note may have no ranges. An erasure of seqs is never a
+ * note, because consumers must confirm it. */
 static inline bool record_is_note(const struct row_delete_record *record)
 {
     const struct delete_origin *origin = &record->origin;
@@ -140,20 +143,21 @@ static inline uint64_t user_row_changed_index(const struct row_user_channel *row
     return row->idle_index > row->log_index ? row->idle_index : row->log_index;
 }
 
-/* Tells a row of the index of users from the others of its slot, without a name. It is stored, and must not change. */
+/* Returns a number that tells a row of the index of users from the others of its slot, without a name. The number is
+ * stored, so this function must not change. */
 static inline uint64_t user_row_id(const struct row_user_channel *row)
 {
     return row->log_index ^ row->first_seq << MESSAGE_ID_INDEX_BITS;
 }
 
-/* What an ended job still knows about the channels of its slot, after it has lost its channel id or prefix. An undo needs
- * that to tell which messages the job had asked for (msg/snapshot/undo_requests.c). */
+/* What an ended job still knows about the channels of its slot, after its channel id or prefix was removed. An undo
+ * needs that to tell which messages the job had asked for (msg/snapshot/undo_requests.c). */
 enum job_channels {
     JOB_CHANNELS_UNKNOWN, /* nothing: there were too many, or a restore has ended the job */
     JOB_CHANNELS_LISTED,  /* of the channels that existed when it ended, it selected those in `channel_numbers` */
     JOB_CHANNELS_NONE     /* its channel id belongs to another slot */
 };
-/* The most numbers in the lists of a job's row. All replicas must use the same values. */
+/* The maximum lengths of the lists in a job's row. All replicas must use the same values. */
 enum { JOB_LIST_MAX = 64, JOB_USER_CHANNELS_MAX = 1024 };
 
 /* One slot's record of a job that deletes the messages matching a selection. The job covers the messages of all log
@@ -172,7 +176,8 @@ struct row_delete_job {
     bool has_blocked; /* `blocks` was set when the job began; it may have been cleared since */
     bool erases;      /* every node must purge the deleted messages from its files at once */
     bool is_partial;  /* only in slot 0: some other slot may lack the job */
-    /* DELETE_JOB_HELD: the job must be repeated after a hold. The floor renews such a row, and does not remove it */
+    /* DELETE_JOB_HELD: the job must be repeated when the legal hold is lifted. When the floor of the delete log
+     * passes such a row, the row is written again instead of being removed. */
     bool awaits_lift;
     struct delete_origin origin;
     uint64_t began_ms;   /* when the job began in slot 0; the same in all slots */
@@ -184,24 +189,27 @@ struct row_delete_job {
     uint64_t held_messages;       /* DELETE_JOB_HELD: the selected messages that it had to leave */
     uint8_t channels;             /* enum job_channels */
     struct bytes channel_numbers; /* values of row_channel.number, each as le64 */
-    /* Of an ended job with users: whether `left_rows` has all rows of the index of users that the job has selected and not
-     * removed, and that are older than the job. Each is there as the le64 of user_row_id. */
+    /* Only for an ended job that selects by user. `left_rows` lists the rows of the index of users that the job has
+     * selected but not removed, and that are older than the job. Each is the le64 of user_row_id. lists_left_rows
+     * says whether the list is complete. */
     bool lists_left_rows;
     struct bytes left_rows;
-    /* Of an ended job with users: whether `user_channels` has all selected channels in which they had rows of the index of
-     * users at its end. Only a job that a purge of erasures needs has this list (job_concerns_erasures). */
+    /* Only for an ended job that selects by user. `user_channels` lists the selected channels in which its users had
+     * rows in the index of users when it ended. lists_user_channels says whether the list is complete. Only a job
+     * that a purge of erasures needs has this list (job_concerns_erasures). */
     bool lists_user_channels;
     struct bytes user_channels; /* values of row_channel.number, each as le64 */
 };
 
-/* Whether the job selects by user. That is still known when it has lost the names. */
+/* Returns whether the job selects by user. This works even after the names of the users were removed from the row. */
 static inline bool job_has_users(const struct row_delete_job *row)
 {
     return row->selection.from_uid.len > 0 || (row->selection.withheld & SELECTION_FROM_UID) != 0;
 }
 
-/* Whether a purge of erasures must take the channels of this ended job. Besides erasures, these are the jobs that have
- * removed rows of the index of users: a later erasure of the same user can no longer find those channels. */
+/* Returns whether a purge of erasures must include the channels of this ended job. That holds for erasures, and for
+ * jobs that have removed rows of the index of users: a later erasure of the same user can no longer find those
+ * channels. */
 static inline bool job_concerns_erasures(const struct row_delete_job *row)
 {
     bool has_removed_rows = row->state == DELETE_JOB_DONE && job_has_users(row) && row->selection.before_ms == 0;

@@ -38,6 +38,7 @@ static enum err check_options(const struct store_options *options, struct why *w
     size_t len = options->cluster_id == NULL ? 0 : strlen(options->cluster_id);
     if (options->read_only && options->cluster_id == NULL)
         return OK; /* accepts any identity, to read a stopped store */
+
     if (len == 0 || len > 64)
         return why_set(why, ERR_BAD_CONFIG, "cluster id of %zu bytes is not within 1 and 64", len);
     if (options->node_id == 0 || options->node_id > UINT16_MAX)
@@ -45,6 +46,7 @@ static enum err check_options(const struct store_options *options, struct why *w
                        (unsigned long long)options->node_id);
     if (options->slot_count == 0 || options->slot_count > SLOTS_MAX)
         return why_set(why, ERR_BAD_CONFIG, "slot count %u is not within 1 and %d", options->slot_count, SLOTS_MAX);
+
     return OK;
 }
 
@@ -68,12 +70,13 @@ static enum err damaged(struct why *why, enum err err, const char *what)
     return why_set(why, err, "%s cannot be read", what);
 }
 
-/* Returns ERR_NOT_FOUND if the database has no identity. */
+/* Reads store->identity. Returns ERR_NOT_FOUND if the database has no identity. */
 static enum err read_identity(struct store *store, struct why *why)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
     key_identity(&key);
+
     enum err err = read_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK) {
         err = record_identity_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
@@ -88,50 +91,64 @@ static enum err read_identity(struct store *store, struct why *why)
     } else if (err != ERR_NOT_FOUND) {
         err = damaged(why, err, "the identity of this data");
     }
+
     buf_done(&raw);
     return err;
 }
 
+/* Checks that the identity in the data directory matches the configuration. */
 static enum err check_identity(const struct store_identity *found, const struct store_options *options, struct why *why)
 {
     if (options->read_only && options->cluster_id == NULL)
         return OK;
+
     if (strcmp(found->cluster_id, options->cluster_id) != 0)
         return why_set(why, ERR_WRONG_IDENTITY,
                        "the data belongs to cluster '%s', but 'cluster.id' is '%s': correct it, "
                        "or use another data directory",
                        found->cluster_id, options->cluster_id);
+
     if (found->slot_count != options->slot_count)
         return why_set(why, ERR_WRONG_IDENTITY,
                        "the data has %u slots, but 'cluster.slot_count' is %u, which cannot be "
                        "changed later: correct it",
                        found->slot_count, options->slot_count);
+
     return OK;
 }
 
+/* Reads the start counter and the nonces of the last starts into store->identity. */
 static enum err read_boot(struct store *store, struct why *why)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
     key_boot(&key);
+
     enum err err = read_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = record_boot_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
     buf_done(&raw);
+
     if (err == ERR_NOT_FOUND) /* the start counter is written with the identity, so it must exist */
         err = ERR_CORRUPT;
     return err == OK ? OK : damaged(why, err, "the boot number");
 }
 
+/* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
 static void begin_start(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
 {
     static const uint8_t none[STORE_NONCE_BYTES];
+
+    /* A full list drops its oldest nonce. */
     if (identity->starts_count < STORE_STARTS_MAX)
         identity->starts_count++;
     memmove(identity->starts[1], identity->starts[0], (size_t)(identity->starts_count - 1) * STORE_NONCE_BYTES);
+
+    /* A nonce of zeros asks for a random one. */
     memcpy(identity->starts[0], nonce, STORE_NONCE_BYTES);
     if (memcmp(nonce, none, sizeof(none)) == 0)
         random_fill(identity->starts[0], STORE_NONCE_BYTES);
+
     identity->boot++;
 }
 
@@ -141,15 +158,18 @@ static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_
 {
     struct store_key key;
     struct store_batch *batch = store_batch_new(store);
+
     if (store->identity.created) {
         key_identity(&key);
         record_identity_encode(&batch->value, key_bytes(&key), &store->identity);
         store_batch_put(batch, STORE_DEFAULT, &key);
     }
+
     key_boot(&key);
     begin_start(&store->identity, nonce);
     record_boot_encode(&batch->value, key_bytes(&key), &store->identity);
     store_batch_put(batch, STORE_DEFAULT, &key);
+
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     return err;
@@ -160,6 +180,7 @@ void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t 
     struct store_key key;
     assert(node_id > 0 && node_id <= UINT16_MAX);
     store->identity.node_id = node_id;
+
     key_identity(&key);
     record_identity_encode(&batch->value, key_bytes(&key), &store->identity);
     store_batch_put(batch, STORE_DEFAULT, &key);
@@ -190,14 +211,17 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     struct promise_row promised;
     struct raftlog_state state = {0};
     uint64_t last_index, last_term;
+
     promise_get(store->promise, slot, &promised);
     if (is_zero(&promised))
         return OK;
+
     enum err err = store_get_hard_state(store, slot, &state);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_log_last(store, slot, &last_index, &last_term);
     if (err != OK)
         return damaged(why, err, "the Raft log");
+
     if (is_behind(&promised, &state, last_index, last_term))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "slot %u: term %llu, log end (%llu, %llu); promised: term %llu, (%llu, "
@@ -234,11 +258,20 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
     *ret = store->promise == NULL || store->log == NULL;
     if (*ret)
         return OK;
+
+    /* No write to the promise file is lost if the machine has not restarted since, or if the node has stopped
+     * cleanly. */
     struct promise_cover cover = promise_get_cover(store->promise);
     if ((boot_id != 0 && cover.boot_id == boot_id) || cover.place == UINT64_MAX)
         return OK;
+
+    /* After a power cut, the file may lack the promises for the part of the log that follows cover.place. So it
+     * cannot show a loss in that part. */
     raftlog_get_places(store->log, &places);
     *ret = places.damaged_to > cover.place || places.end < cover.place;
+
+    /* A log that is behind its promises may have lost more than they show. If it was behind at the last start too,
+     * that is no new loss. */
     return *ret || cover.was_behind ? OK : find_behind(store, ret, why);
 }
 
@@ -246,9 +279,11 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
 {
     struct store_value value;
     struct bytes bytes;
+
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     store_value_done(&value);
+
     *ret = err == OK || (store->read_only && store->is_suspect);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -257,13 +292,17 @@ enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
 {
     struct store_value value;
     struct bytes bytes;
+
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     *ret = err == OK && bytes.len == 1 && bytes.data[0] == STORE_SUSPECT_ALL;
+
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* Sets STORE_SLOT_SUSPECT in all slots, durably. A slot gets STORE_SUSPECT_ALL if the promise file is missing, or
+ * was missing at an earlier start. */
 static enum err write_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
@@ -273,6 +312,7 @@ static enum err write_suspect(struct store *store, struct why *why)
         uint8_t mark = is_lost ? STORE_SUSPECT_ALL : STORE_SUSPECT_END;
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, bytes_of(&mark, 1));
     }
+
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     return err;
@@ -285,12 +325,16 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     struct raftlog_state state;
     struct raftlog_entry last;
     struct store_value value;
+
     promise_get(store->promise, slot, &row);
     raftlog_get_state(store->log, slot, &state);
+
     if (state.term > row.term || (state.term == row.term && row.vote == 0)) {
         row.term = state.term;
         row.vote = state.vote;
     }
+
+    /* Logs are compared as in Raft: by the term of the last entry, then by its index. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
@@ -298,6 +342,7 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
         row.last_term = last.term;
         row.last_index = last.index;
     }
+
     promise_set(store->promise, slot, &row);
     return err == ERR_DISK_FAILED ? why_set(why, err, "cannot read the Raft log of slot %u", slot) : OK;
 }
@@ -316,6 +361,8 @@ static enum err cover_log(struct store *store, const struct store_options *optio
         err = promise_sync(store->promise, why);
     if (err != OK)
         return err;
+
+    /* The cover may claim only promises that are durable, so it is written after their sync. */
     raftlog_get_places(store->log, &places);
     struct promise_cover cover = {options->boot_id, places.synced, false};
     if (options->accept_short_log)
@@ -331,9 +378,13 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     struct promise_cover cover = promise_get_cover(store->promise);
     raftlog_get_places(store->log, &places);
     uint64_t place = is_last ? UINT64_MAX : places.synced;
+
     enum err err = promise_sync(store->promise, why);
     if (err != OK || place == cover.place)
         return err;
+
+    /* The cover is written after the sync, so it never claims too much. If a power cut loses it, the older cover is
+     * still true. So only the last one is synced. */
     cover.place = place;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
@@ -385,9 +436,9 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     return err == OK ? rocks_accept_wal(engine, last, ret_is_intact, why) : err;
 }
 
-/* Examines the write-ahead log before the database is opened for writing. RocksDB then moves what is left of that log to
- * tables, and deletes it. It would be too late to put a missing file back, or to cut the log at a gap. open_all repeats
- * the check, and reports all other problems. */
+/* Examines the write-ahead log before the database is opened for writing. RocksDB then moves what is left of that log
+ * to tables, and deletes it. It would be too late to put a missing file back, or to cut the log at a gap. open_all
+ * repeats the check, and reports all other problems. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
     /* The files must not change during the check. A copy of a data directory may have no lock file. */
@@ -442,21 +493,25 @@ static enum err load_applied(struct store *store, struct why *why)
 {
     uint32_t slots = store->identity.slot_count;
     enum err err = OK;
+
     store->applied = alloc_array(slots, sizeof(*store->applied));
     for (uint32_t slot = 0; err == OK && slot < slots; slot++)
         err = store_get_applied(store, NULL, slot, &store->applied[slot]);
     return err == OK ? OK : damaged(why, err, "an applied position");
 }
 
+/* Returns whether the family STORE_DEFAULT has a row, or cannot be read. */
 static bool has_any_row(struct store *store)
 {
     static const uint8_t last[] = {0xff, 0xff, 0xff};
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter =
         ops->iter_new(store->engine, NULL, STORE_DEFAULT, bytes_of_string(""), bytes_of(last, sizeof(last)), false);
+
     ops->iter_first(iter);
     while (iter->valid && key_batch_marker_parse(iter->key, &(uint64_t){0})) /* these are the engine's own rows */
         ops->iter_next(iter);
+
     bool has = iter->valid;
     return ops->iter_close(iter) != OK || has;
 }
@@ -468,11 +523,13 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
     struct promise *promise;
     if (!engine->ops->has_promise(engine))
         return OK;
+
     enum err err = promise_open(engine, NULL, &promise, why);
     if (err != OK)
         return err;
     bool is_empty = promise_is_empty(promise);
     promise_close(promise);
+
     if (is_empty)
         return OK;
     return why_set(why, ERR_LOG_TOO_SHORT,
@@ -487,33 +544,42 @@ static enum err make(struct store *store, const struct store_options *options, s
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
     if (has_any_row(store))
         return why_set(why, ERR_WRONG_FORMAT, "the database was not created by Lethe");
+
     store->identity = (struct store_identity){.format = STORE_FORMAT,
                                               .node_id = options->node_id,
                                               .incarnation = options->new_incarnation,
                                               .slot_count = options->slot_count,
                                               .created = true};
     memcpy(store->identity.cluster_id, options->cluster_id, strlen(options->cluster_id));
+
     enum err err = check_nothing_promised(store->engine, why);
     if (err != OK)
         return err;
+
+    /* The promise file comes before the identity, which write_boot stores. So a database with an identity but
+     * without this file has lost it. */
     FAILPOINT("store.empty");
     err = promise_create(store->engine, &store->identity, why);
     FAILPOINT("store.promise_made");
     return err;
 }
 
+/* Reads and checks the identity, or makes one if the database has none. May change options->accept_short_log. */
 static enum err open_identity(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
     enum err err = read_identity(store, why);
     if (err == ERR_NOT_FOUND)
         return make(store, options, why);
+
     if (err == OK)
         err = check_identity(&store->identity, options, why);
     if (err == OK)
         err = read_boot(store, why);
+
     if (err == OK && options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, options->accept_short_log);
+
     if (err != OK || engine->ops->has_promise(engine))
         return err;
     if (!options->accept_short_log)
@@ -522,6 +588,7 @@ static enum err open_identity(struct store *store, struct store_options *options
     return OK; /* open_all creates a new promise file, after it has set STORE_SLOT_SUSPECT in all slots */
 }
 
+/* Opens the database, or creates it if there is none and the options allow that. */
 static enum err open_engine(struct engine *engine, const struct store_options *options, struct why *why)
 {
     bool is_there = engine->ops->has_database(engine);
@@ -530,9 +597,11 @@ static enum err open_engine(struct engine *engine, const struct store_options *o
                        "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC);
     if (!is_there && (!options->create || options->read_only))
         return why_set(why, ERR_NOT_FOUND, "there is no database in '%s'", engine->name);
+
     return engine->ops->open(engine, options, !is_there, why);
 }
 
+/* Does the steps of store_open_on, up to the first that fails. The caller closes the store after an error. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
     struct store_options copy = *given, *options = &copy;
@@ -541,6 +610,8 @@ static enum err open_all(struct store *store, const struct store_options *given,
         err = open_engine(store->engine, options, why);
     if (err == OK)
         err = open_identity(store, options, why);
+
+    /* A tool that only reads can treat a damaged promise file as missing. */
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
@@ -549,21 +620,28 @@ static enum err open_all(struct store *store, const struct store_options *given,
     /* A restore may still read a store that has lost batches, because it verifies each slot with its digest. */
     if (err == OK && !options->read_only)
         err = check_batches(store->engine, store->promise, &(uint64_t){0}, why);
+
     if (err == OK)
         err = load_applied(store, why);
     if (err == OK)
         err = store_open_log(store, options, why);
+
     if (err == OK && !options->read_only && !options->accept_short_log)
         err = check_promises(store, why);
     if (err == OK && !store->identity.created)
         err = find_suspect(store, options->boot_id, &store->is_suspect, why);
     if (err == OK && !options->read_only && options->accept_short_log && store->is_suspect)
         err = write_suspect(store, why);
+
+    /* Replace a missing promise file only after the slots are marked. Otherwise a crash could leave an empty file,
+     * and no sign of the loss. */
     if (err == OK && !options->read_only && store->promise == NULL) {
         err = promise_create(store->engine, &store->identity, why);
         if (err == OK)
             err = promise_open(store->engine, &store->identity, &store->promise, why);
     }
+
+    /* The checks have passed, so no repair needs the files that are not part of the Raft log. */
     if (err == OK && !options->read_only)
         err = raftlog_sweep(store->log, why);
     if (err == OK && !options->read_only) {
@@ -571,6 +649,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
         err = write_boot(store, options->start_nonce, why);
         FAILPOINT("store.booted");
     }
+
     if (err == OK && !options->read_only)
         err = cover_log(store, options, why);
     return err;
@@ -580,6 +659,8 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
 {
     if (options->dir == NULL)
         return why_set(why, ERR_BAD_CONFIG, "no data directory is configured");
+
+    /* A restore that has not ended may have moved only some of its files into the directory. */
     char *path = store_path_in(options->dir, STORE_UNFINISHED);
     bool is_unfinished = file_is_there(path);
     free(path);
@@ -604,10 +685,12 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     struct store *store = alloc_zero(sizeof(*store));
     mutex_init(&store->applied_lock);
     store->engine = engine;
+
     enum err err = open_all(store, options, why);
     store->read_only = options->read_only;
     /* A flush is due at 3/16 of the memtable budget, shortly before RocksDB would start its own at 1/4. */
     store->flush_bytes = options->memtable_bytes / 16 * 3;
+
     if (err != OK) {
         store_close(store);
         return err;
@@ -617,6 +700,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     struct store_stats stats = {0};
     engine->ops->stats(engine, true, &stats);
     atomic_store(&store->unflushed_bytes, stats.wal_bytes);
+
     *ret_store = store;
     return OK;
 }
@@ -625,8 +709,10 @@ void store_close(struct store *store)
 {
     if (store == NULL)
         return;
+
     assert(atomic_load(&store->open_iters) == 0);
     assert(atomic_load(&store->open_snapshots) == 0);
+
     promise_close(store->promise);
     raftlog_close(store->log);
     store->engine->ops->close(store->engine);
@@ -694,10 +780,13 @@ enum err store_compact(struct store *store, enum store_family family, bool *ret_
     enum err err = OK;
     if (!atomic_load(&store->is_compacting_over))
         err = store->engine->ops->compact(store->engine, family, why);
+
+    /* If a background error is the cause, store_poll has its text and its exact code. */
     if (err == ERR_DISK_FAILED) {
         enum err cause = store_poll(store, why);
         err = cause != OK ? cause : err;
     }
+
     *ret_is_cut_short = atomic_load(&store->is_compacting_over);
     return err;
 }
@@ -707,7 +796,10 @@ enum err store_purge(struct store *store, struct store_purge *purge, const char 
     *ret_kept = "compaction";
     if (atomic_load(&store->is_compacting_over))
         return OK;
+
     enum err err = store->engine->ops->purge(store->engine, purge, ret_kept, why);
+
+    /* If a background error is the cause, store_poll has its text and its exact code. */
     if (err == ERR_DISK_FAILED) {
         enum err cause = store_poll(store, why);
         err = cause != OK ? cause : err;
@@ -725,6 +817,7 @@ enum err store_flush(struct store *store, struct why *why)
 {
     atomic_store(&store->unflushed_bytes, 0);
     atomic_store(&store->tombstones, 0);
+
     if (store->log != NULL)
         atomic_store(&store->engine->index_bytes, raftlog_index_bytes(store->log));
     return store->engine->ops->flush(store->engine, true, why);
@@ -754,12 +847,13 @@ enum err store_poll(struct store *store, struct why *why)
      * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
         return OK;
-    /* after a background error, any write fails with the text of that error */
+    /* After a background error, any write fails with the text of that error. So an empty write fetches the text. */
     struct engine_batch *nothing = engine->ops->batch_new(engine);
     enum err err = engine->ops->write(engine, nothing, false, why);
     engine->ops->batch_free(nothing);
     if (err != OK)
         return err;
+
     return why_set(why, ERR_DISK_FAILED, "the database reports %llu errors in the background",
                    (unsigned long long)stats.background_errors);
 }

@@ -97,7 +97,8 @@ void store_options_init(struct store_options *options);
  *         ERR_LOCKED          another process has opened it
  *         ERR_DISK_FULL       the disk has no space for the files that a start writes
  *         ERR_DISK_FAILED     why has the error of the disk
- *         ERR_NOT_SUPPORTED   with test_purge: a purge does not work with this RocksDB; ERR_IO: the test could not run */
+ *         ERR_NOT_SUPPORTED   with test_purge: a purge does not work with this RocksDB
+ *         ERR_IO              with test_purge: the test could not run */
 MUST_USE enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why);
 void store_close(struct store *store); /* NULL is allowed. Asserts that no iterator is open. */
 const struct store_identity *store_identity(const struct store *store);
@@ -247,8 +248,8 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
 void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of all users */
 /* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, indexes,
- * dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations, the
- * other slot values and the applied position. The caller sets the position in the same batch. */
+ * dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations,
+ * the other slot values and the applied position. The caller sets the position in the same batch. */
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
@@ -317,8 +318,8 @@ MUST_USE enum err store_get_delete_job(struct store *store, const struct store_s
 MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        struct channel channel, uint64_t seq, struct range deleted_range,
                                        uint64_t *ret_log_index);
-/* Sets *ret to whether the delete log has a note (record_is_note) from the log index from_index on, with the channel, the
- * ranges, the demand, the operator and the reason of `request`. */
+/* Sets *ret to whether the delete log has a note (record_is_note) from the log index from_index on, with the channel,
+ * the ranges, the demand, the operator and the reason of `request`. */
 MUST_USE enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct row_delete_record *request, uint64_t from_index, bool *ret);
 /* The next two functions can be slow, because RocksDB steps over every removed row on the way. If the channel's row
@@ -490,9 +491,10 @@ struct store_purge {
     uint32_t ranges_count, ranges_capacity;
     bool takes_steps;     /* set by the caller: store_purge returns STORE_PURGE_PAUSED after each part of its work */
     bool is_planned;      /* the ranges are sorted, and have the sizes in which the engine purges them */
-    uint32_t clean_count; /* so many of them are done */
+    uint32_t clean_count; /* the number of ranges, from the first on, that have no old rows left */
     bool is_rewritten;    /* the tables in use have no old rows with these keys any more */
-    /* The rows when the current step began (rocks_purge.c). It is open until that step ends, and belongs to `engine`. */
+    /* A snapshot of the rows when the current step began (rocks_purge.c). It is open until that step ends, and
+     * belongs to `engine`. */
     struct engine_snapshot *snapshot;
     struct engine *engine;
     /* change: RocksDB's sequence number just before `snapshot`. log: the number of RocksDB's newest
@@ -517,7 +519,7 @@ void store_purge_done(struct store_purge *purge);                    /* frees th
  * new one. Thread: one at a time.
  * Errors: ERR_CORRUPT    a table has a damaged block
  *         ERR_DISK_FULL  aborted to preserve the reserve; see store_keep_free
- *         ERR_NOT_SUPPORTED, ERR_IO  the test of the purge was still owed, and has failed; see store_open
+ *         ERR_NOT_SUPPORTED, ERR_IO  the test of the purge had not run at the start, and has failed now; see store_open
  *         as store_write */
 MUST_USE enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why);
 /* Ends a running store_compact or store_purge, and prevents further ones. Call it before store_close. */

@@ -10,9 +10,11 @@ void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel chan
 {
     if (message->body.expire_s == 0)
         return;
+
     struct store_key key;
     uint32_t ttl_s = message->body.expire_s;
     const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
+
     key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
     record_opaque_encode(&batch->value, STORE_INDEXES, key_bytes(&key), bytes_of(value, sizeof(value)));
     store_batch_put(batch, STORE_INDEXES, &key);
@@ -35,24 +37,29 @@ void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_remove_range(batch, STORE_INDEXES, &start, &end);
 }
 
+/* Decodes a row of the index. The time of expiry is a timestamp plus the ttl, so it cannot be less than the ttl. */
 static enum err decode(struct bytes key, struct bytes value, struct row_ttl *ret)
 {
     struct reader reader;
     enum err err = record_open(STORE_INDEXES, key, value, &reader);
     if (err != OK)
         return err;
+
     ret->ttl_s = reader_le32(&reader);
     bool is_valid = reader_is_done(&reader) && key_ttl_parse(key, &ret->expires_ms, &ret->seq) && ret->seq > 0 &&
                     ret->expires_ms / 1000 >= ret->ttl_s;
     return is_valid ? OK : ERR_CORRUPT;
 }
 
+/* Calls `visit` for the rows with keys in [start, end). A damaged row is skipped, and its error is returned at the
+ * end. */
 static enum err visit_range(struct store *store, const struct store_snapshot *snapshot, const struct store_key *start,
                             const struct store_key *end, bool is_scan, store_ttl_visitor *visit, void *arg)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_INDEXES,
                                              key_bytes(start), key_bytes(end), is_scan);
+
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct row_ttl row;
@@ -61,6 +68,7 @@ static enum err visit_range(struct store *store, const struct store_snapshot *sn
         if (decoded == OK ? !visit(arg, &row) : decoded != ERR_CORRUPT)
             break;
     }
+
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
 }
@@ -82,23 +90,29 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key start, end;
+
+    /* Start after all rows of the channel `after`, and end with the slot's index. */
     key_ttls(&start, slot, after.id.len > 0 ? &after : NULL);
     if (after.id.len > 0)
         key_end_of_prefix(&start);
     key_ttls(&end, slot, NULL);
     key_end_of_prefix(&end);
+
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_INDEXES,
                                              key_bytes(&start), key_bytes(&end), false);
     ops->iter_first(iter);
+
     enum err err = ERR_NOT_FOUND;
     if (iter->valid)
         err = key_ttl_parse_channel(iter->key, ret) ? OK : ERR_CORRUPT;
     if (err == OK)
         ret->id = arena_copy(arena, ret->id);
+
     enum err closed = ops->iter_close(iter);
     return closed == OK ? err : closed;
 }
 
+/* A store_ttl_visitor that sets the bool *arg at the first row. */
 static bool set_found(void *arg, const struct row_ttl *row)
 {
     (void)row;
@@ -114,6 +128,7 @@ enum err store_find_ttl(struct store *store, const struct store_snapshot *snapsh
     key_ttl(&start, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
     end = start;
     key_step(&end);
+
     enum err err = visit_range(store, snapshot, &start, &end, false, set_found, &is_found);
     return err == OK && !is_found ? ERR_NOT_FOUND : err;
 }
