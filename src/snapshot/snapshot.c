@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the frames of a snapshot. The checksum of a frame is seeded with that of the frame before it in the same
- * slot, so it also detects frames that are missing, repeated or out of order. */
+/* Writes and reads the frames of a backup. The checksum of a frame is seeded with that of the frame before it in the
+ * same slot, so it also detects frames that are missing, repeated or out of order. */
 #include "snapshot/snapshot.h"
 
 #include <errno.h>
@@ -131,9 +131,12 @@ static void escape_marks(struct buf *out, size_t start)
     size_t first = end_of_mark(buf_bytes(out), start), done = 0;
     if (first == 0)
         return;
+
+    /* The body grows, so move aside what follows the first mark, and copy it back with the zeros. */
     buf_append(&rest, out->data + first, out->len - first);
     out->len = first;
     buf_put_u8(out, 0);
+
     for (size_t end; (end = end_of_mark(buf_bytes(&rest), done)) != 0; done = end) {
         buf_append(out, rest.data + done, end - done);
         buf_put_u8(out, 0);
@@ -146,10 +149,13 @@ static void escape_marks(struct buf *out, size_t start)
 void snapshot_write_rows(struct snapshot_writer *writer, struct bytes rows, struct buf *out)
 {
     assert(rows.len <= SNAPSHOT_ROWS_MAX_BYTES);
+
+    /* Compress directly into `out`, and give back the space that was not needed. */
     size_t start = begin_frame(SNAPSHOT_ROWS, out), bound = ZSTD_compressBound(rows.len);
     size_t len = ZSTD_compressCCtx(writer->zstd, buf_extend(out, bound), bound, rows.data, rows.len, COMPRESSION_LEVEL);
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
+
     escape_marks(out, start + HEADER_BYTES);
     end_frame(writer, SNAPSHOT_ROWS, start, out);
 }
@@ -219,11 +225,13 @@ static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
 {
     assert(reader->accepted <= reader->input.len);
     struct buf *input = &reader->input;
+
     if (reader->accepted > 0) {
         input->len -= reader->accepted;
         memmove(input->data, input->data + reader->accepted, input->len);
         reader->accepted = 0;
     }
+
     return buf_extend(input, len);
 }
 
@@ -252,16 +260,21 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
     struct snapshot_head head = {0};
     struct codec codec = codec_reader(body, NULL);
     bool is_first = state->head.slot_count == 0;
+
     head_fields(&codec, &head);
     if (!codec_is_done(&codec))
         return refuse(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
+
+    /* Slots come in order. A slot that has not ended may begin again, and only a search after damage may skip slots. */
     if (head.slot < state->slots_done || (head.slot > state->slots_done && !reader->is_skipping))
         return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
                        state->slots_done);
+
     if (!is_first &&
         (head.is_differential != state->head.is_differential || head.slot_count != state->head.slot_count ||
          !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
         return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
+
     state->head = head;
     state->slots_done = head.slot;
     state->began_ms = is_first ? head.known_ms : MIN(state->began_ms, head.known_ms);
@@ -277,6 +290,7 @@ static enum err accept_end(struct snapshot_reader *reader, struct bytes body, st
     counts_fields(&codec, ret);
     if (!codec_is_done(&codec))
         return refuse(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
+
     assert(reader->state.slots_done == reader->state.head.slot);
     reader->state.messages += ret->messages;
     reader->state.channels += ret->channels;
@@ -294,6 +308,7 @@ static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struc
     if (kind == SNAPSHOT_FAILURE)
         return why_set(why, ERR_CORRUPT, "the node could not send slot %u: %.*s", reader->state.slots_done,
                        (int)body.len, (const char *)body.data);
+
     if (!reader->is_in_slot || (kind != SNAPSHOT_ROWS && kind != SNAPSHOT_END))
         return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
     return kind == SNAPSHOT_END ? accept_end(reader, body, ret_counts, why) : OK;
@@ -310,6 +325,7 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     *ret = (struct snapshot_frame){.kind = SNAPSHOT_NO_FRAME};
     if (left == 0)
         return OK;
+
     const uint8_t *start = reader->input.data + reader->accepted;
     if (snapshot_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
@@ -317,6 +333,8 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     if (memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) != 0)
         return reader->state.bytes == 0 ? why_set(why, ERR_BAD_FORMAT, "this is not a backup")
                                         : refuse(reader, ERR_CORRUPT, "no frame begins here", why);
+
+    /* Take the frame apart. If the input does not have all of it yet, the caller must supply more. */
     struct reader in = reader_of(bytes_of(start, left));
     (void)reader_bytes(&in, MAGIC_BYTES);
     uint8_t version = reader_u8(&in), kind = reader_u8(&in);
@@ -327,15 +345,19 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     uint64_t checksum = reader_le64(&in);
     if (in.failed)
         return OK;
+
+    /* The checksum comes first, so that a damaged version byte counts as damage, and not as a newer format. */
     if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
         return refuse(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
     if (version != VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
+
     struct snapshot_counts counts = {0};
     enum err err = accept_frame(reader, kind, body, &counts, why);
     if (err != OK)
         return err;
+
     *ret = (struct snapshot_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
     reader->accepted += ret->encoded.len;
@@ -371,6 +393,8 @@ enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_f
 {
     enum err err;
     bool is_end = false;
+
+    /* Read until the input has a whole frame. */
     while ((err = snapshot_next(reader, ret, why)) == OK && ret->kind == SNAPSHOT_NO_FRAME) {
         if (is_end)
             return snapshot_is_complete(reader) ? OK : refuse_cut(reader, why);
@@ -385,6 +409,7 @@ enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_f
  * *ret_checksum to the checksum of the frame before it, and returns true. */
 static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
 {
+    /* Each read gets the checksum that ends one frame, and the header of the next. */
     uint8_t bytes[CHECKSUM_BYTES + HEADER_BYTES];
     while (pread(fd, bytes, sizeof(bytes), *offset - CHECKSUM_BYTES) == (ssize_t)sizeof(bytes)) {
         struct reader in = reader_of(bytes_of(bytes, sizeof(bytes)));
@@ -427,6 +452,7 @@ static bool accept_if_begin(struct snapshot_reader *reader)
     bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
     if (!has_mark || reader_u8(&in) != SNAPSHOT_BEGIN || reader_le32(&in) > BEGIN_MAX_BYTES)
         return false;
+
     reader->is_skipping = true;
     enum err err = snapshot_next(reader, &frame, NULL);
     reader->is_skipping = false;
@@ -435,6 +461,8 @@ static bool accept_if_begin(struct snapshot_reader *reader)
 
 enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why *why)
 {
+    /* Try each byte as the beginning of a BEGIN frame. The input always holds enough for a whole one, if the file
+     * does. */
     bool is_end = false;
     for (;; reader->accepted++, reader->state.bytes++) {
         while (!is_end && reader->input.len - reader->accepted < BEGIN_MAX_BYTES) {
@@ -442,11 +470,14 @@ enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why
             if (err != OK)
                 return err;
         }
+
         if (reader->accepted == reader->input.len)
             break;
         if (accept_if_begin(reader))
             return OK;
     }
+
+    /* No BEGIN frame follows, so the remaining slots are lost. */
     reader->state.slots_done = reader->state.head.slot_count;
     return OK;
 }
@@ -456,6 +487,8 @@ static struct bytes unescape_marks(struct snapshot_reader *reader, struct bytes 
 {
     size_t done = 0;
     buf_clear(&reader->body);
+
+    /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
     for (size_t end; (end = end_of_mark(body, done)) != 0; done = end + 1)
         buf_append(&reader->body, body.data + done, end - done);
     if (done == 0)
@@ -470,12 +503,14 @@ enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_fra
 {
     assert(frame->kind == SNAPSHOT_ROWS);
     struct bytes body = unescape_marks(reader, body_of(frame->encoded));
-    /* zstd reports errors as huge sizes, which are refused below */
+
+    /* Zstandard reports an error as a huge size, so the limit refuses that too. */
     unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len);
     buf_clear(&reader->rows);
     if (len > SNAPSHOT_ROWS_MAX_BYTES ||
         ZSTD_decompressDCtx(reader->zstd, buf_extend(&reader->rows, len), len, body.data, body.len) != len)
         return refuse(reader, ERR_CORRUPT, "rows cannot be decompressed", why);
+
     *ret = buf_bytes(&reader->rows);
     return OK;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file format of full and differential backups. README.md describes the bytes.
  *
- * A snapshot has all slots of a cluster in ascending order. Each slot is a BEGIN frame, ROWS frames and an END frame. If
+ * A backup has all slots of a cluster in ascending order. Each slot is a BEGIN frame, ROWS frames and an END frame. If
  * the download of a slot was interrupted, the slot begins again with a new BEGIN frame, and its earlier frames do not
  * count. The END of the last slot ends the file. src/msg/snapshot.h makes and interprets the rows.
  * Thread: a writer or reader is used by one thread at a time. */
@@ -15,7 +15,7 @@
 #include "wire/snapshot_rows.h"
 
 enum { SNAPSHOT_ROWS_MAX_BYTES = 16 << 20 }; /* of one frame, before compression */
-/* The highest log index of a snapshot. A restore needs those above it. */
+/* The highest log index that a backup may have. A restore needs the indexes above it for its new log. */
 #define SNAPSHOT_INDEX_MAX ((UINT64_C(1) << MESSAGE_ID_INDEX_BITS) - (UINT64_C(1) << 29))
 
 /* The content of a BEGIN frame. The fields before `slot` are equal in all slots of a file. */
@@ -76,7 +76,7 @@ bool snapshot_is_complete(const struct snapshot_reader *reader);
 /* Adds a copy of the next bytes of the stream. */
 void snapshot_feed(struct snapshot_reader *reader, struct bytes bytes);
 /* Checks and returns the next frame, or SNAPSHOT_NO_FRAME if more bytes are needed. An error changes nothing.
- * Errors: ERR_BAD_FORMAT    not a snapshot, or frames in the wrong order
+ * Errors: ERR_BAD_FORMAT    not a backup, or frames in the wrong order
  *         ERR_WRONG_FORMAT  written by a newer build
  *         ERR_CORRUPT       a wrong checksum, or a FAILURE frame, whose text is then in why */
 MUST_USE enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *ret, struct why *why);
