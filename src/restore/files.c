@@ -29,6 +29,7 @@ static char *path_in(const char *dir, const char *name)
     return path;
 }
 
+/* Returns the error for errno, with the text "cannot ACTION 'PATH'". */
 static enum err system_error(const char *action, const char *path, struct why *why)
 {
     return why_set(why, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "cannot %s '%s': %s", action, path, strerror(errno));
@@ -44,6 +45,7 @@ static enum err check_readable(const char *path, struct why *why)
         return errno == ENOENT ? OK : system_error("read", path, why);
     if (faccessat(AT_FDCWD, path, S_ISDIR(status.st_mode) ? R_OK | X_OK : R_OK, AT_EACCESS) != 0)
         return system_error("read", path, why);
+
     struct file_names names = {0};
     enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
     for (size_t i = 0; err == OK && i < names.count; i++) {
@@ -52,6 +54,7 @@ static enum err check_readable(const char *path, struct why *why)
             err = system_error("read", inner, why);
         free(inner);
     }
+
     file_names_done(&names);
     return err;
 }
@@ -63,6 +66,7 @@ static enum err check_unused(const char *dir, struct why *why)
     char *path = path_in(dir, "db/LOCK");
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     bool is_used = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+
     if (fd >= 0)
         (void)close(fd);
     free(path);
@@ -84,11 +88,13 @@ static enum err open_directory(const char *dir, struct store **ret, struct why *
         err = check_unused(dir, why);
     if (err != OK)
         return err;
+
     struct store_options options;
     store_options_init(&options);
     options.dir = dir;
     options.read_only = true;
     options.accept_short_log = true;
+
     err = store_open(&options, ret, why);
     if (err != OK)
         why_wrap(why, "'%s'", dir);
@@ -110,13 +116,14 @@ void restore_sources_done(struct restore_sources *sources)
     sources->count = 0;
 }
 
-/* Takes an opened source, and closes it if there is no room. */
+/* Adds an opened source, and takes ownership of it. Closes it if the list is full. */
 static enum err add_source(struct restore_sources *sources, struct restore_source source, struct why *why)
 {
     if (sources->count < RESTORE_SOURCES_MAX) {
         sources->items[sources->count++] = source;
         return OK;
     }
+
     restore_close_source(&source);
     return why_set(why, ERR_BAD_PARAMETER, "a restore takes at most %d sources: name only the newest backups",
                    RESTORE_SOURCES_MAX);
@@ -170,6 +177,7 @@ static bool has_file(const struct restore_sources *sources, int fd)
     struct stat file, other;
     if (fstat(fd, &file) != 0)
         return false;
+
     for (const struct restore_source *source = sources->items; source < sources->items + sources->count; source++)
         if (source->fd >= 0 && fstat(source->fd, &other) == 0 && other.st_dev == file.st_dev &&
             other.st_ino == file.st_ino)
@@ -185,6 +193,8 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* does not wait for the writer of a FIFO */
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
     *has_later |= err == OK;
+
+    /* A file that is a source already, perhaps under another name, is not added twice. */
     if (err == OK && !has_file(sources, fd)) {
         char *name = alloc_string(path);
         return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
@@ -274,11 +284,13 @@ enum err restore_check_dir(const char *dir, struct why *why)
 {
     struct file_names names = {0};
     enum err err = file_list(dir, &names, why);
+
     for (size_t i = 0; err == OK && i < names.count; i++)
         if (strcmp(names.items[i], "lost+found") != 0 && strcmp(names.items[i], STORE_UNFINISHED) != 0)
             err = why_set(why, ERR_BAD_PARAMETER,
                           "'%s' is not empty, it contains '%s': move its contents aside, or name a new directory", dir,
                           names.items[i]);
+
     file_names_done(&names);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -287,12 +299,15 @@ enum err restore_check_dir(const char *dir, struct why *why)
 static enum err find_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);
+
+    /* Go up the path until a directory exists. The parent of "/name" is "/". */
     while (stat(path, &site->owner) != 0 && errno == ENOENT && strcmp(path, ".") != 0) {
         char *slash = strrchr(path, '/');
         free(site->created);
         site->created = path;
         path = slash == NULL ? alloc_string(".") : alloc_string_len(path, MAX((size_t)(slash - path), (size_t)1));
     }
+
     enum err err = stat(path, &site->owner) == 0 ? OK : system_error("use", path, why);
     free(path);
     return err;
@@ -310,9 +325,11 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     options.slot_count = site->plan->slot_count;
     options.node_id = site->target->node_id;
     options.new_incarnation = site->target->incarnation;
+
     enum err err = file_disk_of(site->dir, &disk, why);
     if (err == OK && disk.free_bytes < FREE_MIN_BYTES) /* RocksDB can abort if it cannot create its first files */
         return why_set(why, ERR_DISK_FULL, "the disk of '%s' is full", site->dir);
+
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
     return err == OK ? store_open(&options, ret, why) : err;
@@ -339,6 +356,7 @@ static enum err give_away(const struct site *site, const char *path, struct why 
     struct file_names names = {0};
     if (lstat(path, &status) != 0)
         return system_error("read", path, why);
+
     enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
     for (size_t i = 0; err == OK && i < names.count; i++) {
         char *inner = path_in(path, names.items[i]);
@@ -346,6 +364,7 @@ static enum err give_away(const struct site *site, const char *path, struct why 
         free(inner);
     }
     file_names_done(&names);
+
     if (err == OK && lchown(path, site->owner.st_uid, site->owner.st_gid) != 0)
         return system_error("change the owner of", path, why);
     return err;
@@ -356,24 +375,30 @@ static enum err move_up(const struct site *site, struct why *why)
 {
     struct file_names names = {0};
     enum err err = file_list(site->unfinished, &names, why);
+
     for (size_t i = 0; err == OK && i < names.count; i++) {
         char *from = path_in(site->unfinished, names.items[i]), *to = path_in(site->dir, names.items[i]);
         err = file_rename(from, to, why);
         free(from);
         free(to);
     }
+
+    /* The moves must be durable before the subdirectory goes: only its presence keeps a node from starting on half
+     * of them. */
     if (err == OK)
         err = file_sync_dir(site->dir, why);
     if (err == OK)
         err = file_remove_tree(site->unfinished, why);
     if (err == OK)
         err = file_sync_dir(site->dir, why);
+
     for (size_t i = 0; err != OK && i < names.count; i++) {
         char *moved = path_in(site->dir, names.items[i]);
         if (file_remove_tree(moved, NULL) != OK)
             why_wrap(why, "'%s' must be removed", moved);
         free(moved);
     }
+
     file_names_done(&names);
     return err;
 }
@@ -382,16 +407,20 @@ static enum err move_up(const struct site *site, struct why *why)
 static enum err build(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
 {
     struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
+
     enum err err = file_remove_tree(site->unfinished, why); /* left by a killed restore */
     if (err == OK)
         err = create_store(site, site->unfinished, &stores.result, why);
     if (err == OK)
         err = restore_fill(restore, &stores, site->target, ret, why);
     store_close(stores.result);
+
+    /* A restore that runs as root must leave files that the node's own user can open. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
         err = give_away(site, site->created != NULL ? site->created : site->unfinished, why);
     if (err == OK)
         err = move_up(site, why);
+
     if (err != OK && file_remove_tree(site->unfinished, NULL) != OK)
         why_wrap(why, "'%s' must be removed", site->unfinished);
     return err;
@@ -415,9 +444,13 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     struct site site = {restore_plan(restore), target, dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
     int fd = -1;
     site.scratch = path_in(site.unfinished, "scratch");
+
     enum err err = find_parent(&site, why);
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
+
+    /* Lock the directory before it is checked. The check allows STORE_UNFINISHED, which a running restore may still
+     * be using. */
     if (err == OK && (fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
         err = system_error("open", dir, why);
     if (err == OK && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
@@ -426,8 +459,11 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
         err = restore_check_dir(dir, why);
     if (err == OK)
         err = build(restore, &site, ret, why);
+
+    /* After ERR_LOCKED, the directories are in use by the other restore. */
     if (err != OK && err != ERR_LOCKED && site.created != NULL)
         remove_created(&site);
+
     if (fd >= 0)
         (void)close(fd);
     free(site.unfinished);

@@ -30,8 +30,8 @@ static enum err read_marker(struct store *store, uint32_t slot, struct store_val
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Reads the log after replica->last, and advances replica->committed and replica->last. Stops at the first unreadable
- * entry. */
+/* Reads the log after replica->last up to the index `end`, and advances replica->last. It also advances
+ * replica->committed, up to the index `commit`. Stops at the first unreadable entry. */
 static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
 {
     struct store_iter *iter = store_iter_entries(store, replica->slot, replica->last.index + 1, end);
@@ -40,6 +40,8 @@ static enum err walk_log(struct store *store, struct replica *replica, uint64_t 
         if (replica->last.index <= commit)
             replica->committed = replica->last;
     }
+
+    /* A damaged entry is no error: the log just ends before it. */
     enum err err = store_iter_done(iter);
     return err == ERR_CORRUPT ? OK : err;
 }
@@ -61,6 +63,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     struct raftlog_state hard = {0};
     uint64_t base, base_term, end;
     struct marker marker = {0};
+
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_get_applied(store, NULL, slot, &applied);
@@ -72,13 +75,17 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
         err = read_marker(store, slot, value, &marker);
     if (err != OK || marker_is_removed(&marker))
         return err;
+
+    /* Follow the log as far as it can be read: from the applied position, or from its beginning if that is later. */
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
     if (end > replica->last.index)
         err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
-    if (marker.install.kind != RAFT_INSTALL_NONE) { /* its target is committed, even if the log does not reach it */
+
+    /* The target of an unfinished install is committed, even if the log does not reach it. */
+    if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
         *ret = REPLICA_INSTALLING;
@@ -92,6 +99,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     /* Entries are lost if the readable log ends before the stored one, or before what the promise file records. */
     replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
                             (store_promise(store) != NULL && store_check_promise(store, slot, NULL) != OK);
+
     if (replica->last.index > 0)
         *ret = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
     return err;
@@ -104,15 +112,18 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     bool is_quarantined = false;
     *ret = (struct replica){.slot = slot};
     store_value_init(&value);
+
     enum err err = survey(source->store, ret, &value, &condition);
     bool is_usable = condition == REPLICA_WHOLE || condition == REPLICA_LACKS_ROWS;
     if (err == OK && is_usable)
         err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK) {
+        /* The log position is unknown, so the replica may have been the newest source. */
         ret->last = (struct raft_pos){.term = UINT64_MAX, .index = UINT64_MAX};
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
     }
+
     if (condition == REPLICA_INSTALLING)
         return why_set(why, ERR_CORRUPT, "its node has stopped in the middle of a catch-up");
     if (is_quarantined)
@@ -123,6 +134,7 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
         ret->unusable_end = ret->last;
         ret->last = ret->committed = ret->applied;
     }
+
     assert(ret->applied.index <= ret->committed.index);
     assert(ret->committed.index <= ret->last.index);
     ret->source = is_usable && ret->last.index > 0 ? source : NULL;
@@ -131,6 +143,7 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
 
 /* ---- its rows -------------------------------------------------------------------------------------- */
 
+/* Returns a new state machine over the rows of `store`. The caller frees it. */
 static struct msg *msg_of(struct store *store)
 {
     return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
@@ -143,12 +156,14 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
     struct msg_snapshot *snapshot = NULL;
     enum err err = msg_snapshot_open(msg, slot, 0, &snapshot, why);
     assert_in_tests(err != OK || msg_snapshot_info(snapshot)->applied.index == through);
+
     for (bool is_last = false; err == OK && !is_last;) {
         struct bytes rows;
         err = msg_snapshot_next(snapshot, &rows, &is_last, why);
         if (err == OK)
             err = take(arg, rows, why);
     }
+
     if (err == OK)
         *ret_counts = msg_snapshot_info(snapshot)->counts;
     msg_snapshot_close(snapshot);
@@ -163,6 +178,7 @@ static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, st
     struct msg_sink_info info;
     enum err err = OK;
     msg_sink_info(sink, &info);
+
     for (bool is_last = false; err == OK && !is_last; msg_sink_info(sink, &info)) {
         struct chunk_out chunk = {0};
         err = msg_source_next(source, info.cursor, 0, 0, &chunk, &cursor, &is_last, why);
@@ -172,6 +188,7 @@ static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, st
             err = msg_sink_rows(sink, &rows, why);
         chunk_out_done(&chunk);
     }
+
     buf_done(&cursor);
     ret_end->number = info.next_number;
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
@@ -187,6 +204,7 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
     struct msg_source *source = NULL;
     struct msg_sink *sink = NULL;
     struct chunk_end end = {0};
+
     enum err err = msg_source_open(from, replica->slot, &source, why);
     if (err == OK)
         err = msg_source_start(source, MSG_INSTALL_FULL, 0, why);
@@ -194,12 +212,14 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
         err = msg_sink_begin(to, &options, batch, &sink, why);
     if (err == OK)
         err = store_write(store, batch, false, why);
+
     if (err == OK)
         err = pass_chunks(source, sink, &end, why);
     if (err == OK)
         err = msg_sink_finish(sink, &end, batch, why);
     if (err == OK)
         err = store_write(store, batch, false, why);
+
     msg_sink_free(sink);
     msg_source_close(source);
     store_batch_free(batch);
@@ -218,6 +238,7 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
                   ? msg_apply(msg, slot, entry->index, entry->term, entry->payload, NULL, why)
                   : msg_apply_nothing(msg, slot, entry->index, entry->term, why);
     }
+
     enum err done = store_iter_done(iter);
     if (err == OK && done != OK)
         return why_set(why, done, "cannot read the log of slot %u: %s", slot, err_sentence(done));
@@ -230,6 +251,8 @@ static enum err pass_applied(const struct replica *replica, struct msg *own, uin
                              rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
 {
     struct msg *msg = msg_of(scratch);
+
+    /* If nothing was applied yet, there are no rows to copy. */
     enum err err = replica->applied.index == 0 ? OK : copy_rows(replica, own, msg, scratch, why);
     if (err == OK)
         err = apply_log(replica, through, msg, why);
@@ -244,9 +267,12 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
 {
     assert(through >= replica->applied.index);
     assert(through <= replica->last.index);
+
     struct msg *own = msg_of(replica->source->store);
     struct store *store = NULL;
     enum err err;
+
+    /* The scratch store is needed only if there are entries to apply. */
     if (through == replica->applied.index) {
         err = pass_rows(own, replica->slot, through, take, arg, ret_counts, why);
     } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
@@ -254,6 +280,7 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
         enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
         err = err == OK ? closed : err;
     }
+
     msg_free(own);
     return err;
 }

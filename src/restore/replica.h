@@ -13,7 +13,8 @@ struct replica {
     struct raft_pos applied, committed, last;
     uint64_t known_ms; /* the log has every write that was acknowledged before this time; 0: unknown */
     bool has_lost_log; /* the node had acknowledged entries after `last` */
-    /* If the disk has lost the rows between `applied` and the beginning of the log: the end of that log. Otherwise 0. */
+    /* The end of a log that cannot be applied, because the disk has lost the rows between `applied` and its beginning.
+     * Otherwise 0. */
     struct raft_pos unusable_end;
 };
 

@@ -49,6 +49,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
     enum err err = snapshot_check_level(head, restore->options.feature_level, why);
     if (err != OK)
         return err;
+
     restore->clusters[source - restore->options.sources] = head->cluster;
     if (restore->first_name == NULL) {
         restore->first_name = source->name;
@@ -56,6 +57,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
         plan->cluster = head->cluster;
         plan->slot_count = head->slot_count;
     }
+
     bool is_same = cluster_identity_is_same(&head->cluster, &plan->cluster);
     if (is_same && head->slot_count == plan->slot_count)
         return OK;
@@ -64,7 +66,7 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
                    cluster_identity_text(&plan->cluster).text);
 }
 
-/* Adds a snapshot to the restore: reads its first BEGIN frame, and checks its cluster. */
+/* Adds a backup to the restore: reads its first BEGIN frame, and checks its cluster. */
 static enum err begin_file(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     struct file *file = &restore->files[restore->files_count++];
@@ -72,13 +74,18 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
     file->source = source;
     file->reader = snapshot_reader_new();
     file->state = snapshot_reader_state(file->reader);
+
+    /* If the beginning of the file is damaged, a later slot can still tell the cluster. */
     enum err err = snapshot_read(file->reader, source->fd, &frame, why);
     if (is_damage(err)) {
         file->damage = *why;
         err = snapshot_skip_damage(file->reader, source->fd, why);
     }
+
+    /* A file without any valid BEGIN frame cannot be used. */
     if (err == OK && file->state->head.slot_count == 0)
         return why_set(why, file->damage.err, "%s", file->damage.text);
+
     restore->has_full_backup |= !file->state->head.is_differential;
     return err == OK ? take_cluster(restore, source, &file->state->head, why) : err;
 }
@@ -91,10 +98,12 @@ static enum err read_feature_level(struct store *store, struct store_value *valu
     enum err err = store_get_slot_value(store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, value, &bytes);
     if (err == ERR_NOT_FOUND)
         return OK;
+
     struct reader reader = reader_of(bytes);
     (void)reader_le64(&reader); /* the revision */
     if (err != OK || reader.failed)
         return why_set(why, ERR_CORRUPT, "cannot read its member table");
+
     err = members_decode(bytes_of(reader.at, reader_left(&reader)), &table, why);
     *ret = table.feature_level;
     members_done(&table);
@@ -105,11 +114,14 @@ static enum err read_feature_level(struct store *store, struct store_value *valu
 static enum err begin_directory(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     const struct store_identity *identity = store_identity(source->store);
+
+    /* Describe the directory in the form of a backup's head, so that take_cluster checks both kinds of sources. */
     struct snapshot_head head = {.slot_count = identity->slot_count};
     struct members founders = {0};
     struct store_value value;
     struct bytes row;
     memcpy(head.cluster_id, identity->cluster_id, sizeof(head.cluster_id));
+
     store_value_init(&value);
     enum err err = store_get_slot_value(source->store, NULL, 0, STORE_SLOT_CLUSTER, &value, &row);
     if (err == OK)
@@ -120,6 +132,7 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
         err = why_set(why, err, "cannot read the identity of its cluster: %s", err_sentence(err));
     if (err == OK)
         err = read_feature_level(source->store, &value, &head.feature_level, why);
+
     members_done(&founders);
     store_value_done(&value);
     return err == OK ? take_cluster(restore, source, &head, why) : err;
@@ -207,6 +220,8 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     struct replica found[RESTORE_SOURCES_MAX];
     struct why fault = {0};
     uint32_t count = 0;
+
+    /* Collect the usable replicas of all data directories. */
     for (uint32_t i = 0; i < restore->options.sources_count; i++) {
         const struct restore_source *source = &restore->options.sources[i];
         if (source->store == NULL)
@@ -225,6 +240,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         count += replica->source != NULL;
     }
 
+    /* Take the newest one whose rows can be read and match their digest. */
     qsort(found, count, sizeof(*found), newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         struct snapshot_counts counts;
@@ -235,6 +251,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
             skip_replica(restore, replica->source, replica->last, &fault);
             continue;
         }
+
         if (replica->has_lost_log)
             warn_of_slot(restore, replica->source, "lacks its last writes",
                          "the end of its Raft log is damaged or missing");
@@ -257,6 +274,8 @@ static void plan_slots(struct restore *restore)
         if (has_replica || restore->files_count > 0) /* a differential backup also puts messages into a missing slot */
             replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
     }
+
+    /* The cluster has acknowledged nothing before it began, so the result is complete at least up to then. */
     plan->known_ms = MAX(plan->cluster.began_ms, replicas_ms == UINT64_MAX ? 0 : replicas_ms);
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++)
         plan->known_ms = MAX(plan->known_ms, file->state->began_ms);
@@ -266,6 +285,7 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
 {
     assert(options->sources_count > 0);
     assert(options->sources_count <= RESTORE_SOURCES_MAX);
+
     struct restore *restore = alloc_zero(sizeof(*restore));
     restore->options = *options;
     enum err err = begin_sources(restore, why);
@@ -273,12 +293,14 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
         restore->replicas = alloc_array(restore->plan.slot_count, sizeof(*restore->replicas));
         restore->damaged = alloc_array(restore->plan.slot_count, sizeof(*restore->damaged));
     }
+
     for (; err == OK && restore->slot < restore->plan.slot_count; restore->slot++)
         err = choose_replica(restore, why);
     if (err != OK) {
         restore_free(restore);
         return err;
     }
+
     plan_slots(restore);
     *ret = restore;
     return OK;
@@ -318,6 +340,7 @@ void restore_report_done(struct restore_report *report)
 
 /* ---- the new cluster ------------------------------------------------------------------------------- */
 
+/* A callback for msg_recompute_paced that reports progress. Returns false if the restore is to stop. */
 static bool continues_check(uint64_t bytes_read, void *restore)
 {
     (void)bytes_read;
@@ -331,6 +354,7 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
     struct msg *msg = msg_new(&(struct msg_options){.store = store, .slot_count = restore->plan.slot_count});
     enum err err = OK;
     restore->phase = RESTORE_CHECKING;
+
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         struct msg_check found;
         err = msg_recompute_paced(msg, restore->slot, NULL, continues_check, restore, &found, why);
@@ -340,6 +364,7 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
             err = why_set(why, ERR_CORRUPT, "the sources of slot %u do not fit together: %s", restore->slot,
                           found.is_consistent ? "the rows do not match their digest" : found.inconsistency);
     }
+
     msg_free(msg);
     return err;
 }
@@ -349,7 +374,9 @@ static enum err purge(struct store *store, struct store_purge *slots, struct why
 {
     const char *kept_by = NULL;
     enum err err = slots->ranges_count == 0 ? OK : store_purge(store, slots, &kept_by, why);
-    while (err == OK && kept_by != NULL) { /* RocksDB removes old files in the background: wait until they are gone */
+
+    /* RocksDB removes old files in the background, so the first call may not be enough. */
+    while (err == OK && kept_by != NULL) {
         (void)usleep(PURGE_PAUSE_MS * 1000);
         err = store_purge(store, slots, &kept_by, why);
     }
@@ -366,6 +393,7 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
     const struct members no_members = {0};
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
+
     wire_config_encode(&config, &alone);
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
@@ -373,6 +401,7 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
     store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
     store_put_slot_value(batch, 0, STORE_SLOT_UNUSED, bytes_of_string("1"));
+
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
@@ -382,6 +411,7 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
         store_put_slot_value(batch, slot, STORE_SLOT_RESTORED, bytes_of_string("1"));
     }
+
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     buf_done(&config);
@@ -403,6 +433,7 @@ static enum err check_undo_slots(const struct restore *restore, struct why *why)
     return OK;
 }
 
+/* Returns whether a DELETE command covers at least one of these seqs. */
 static bool deletes_any_of(const struct command *command, struct range seqs)
 {
     for (uint32_t i = 0; i < command->delete_.ranges_count; i++)
@@ -420,17 +451,20 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
     struct arena arena;
     enum err err = OK;
     arena_init(&arena);
+
     for (uint32_t i = 0; err == OK && i < report->returned_to_count; i++) {
         struct restore_returned *returned = &report->returned_to[i];
         const struct msg_due due = {.channel = returned->channel};
         const struct msg_expired_query query = {channel_slot(due.channel, slot_count), fill->target->cluster.began_ms,
                                                 .channels = &due, .count = 1};
+
         struct msg_expired expired;
         err = msg_find_expired(msg, &query, &arena, &expired, why);
         for (uint32_t k = 0; err == OK && k < expired.channels[0].commands_count; k++)
             returned->expires |= deletes_any_of(&expired.channels[0].commands[k], returned->seqs);
         arena_clear(&arena);
     }
+
     arena_done(&arena);
     msg_free(msg);
     return err;
@@ -455,19 +489,25 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
 {
     assert(restore->phase == RESTORE_SURVEYING); /* the files can be read only once */
     assert(target->seq_margin > 0);
+
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
     uint64_t *known_ms = alloc_array(restore->plan.slot_count, sizeof(*known_ms));
     enum err err = check_undo_slots(restore, why);
+
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         err = fill_slot(&fill, &known_ms[restore->slot], why);
+
+        /* A hold that cannot be added must end the restore now, before the other slots are written. */
         if (err == OK && restore->slot == 0)
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
     if (ret->known_ms == UINT64_MAX)
         ret->known_ms = time_of_outdated(restore, ret);
+
+    /* The slots were read at different times. Give all of them the same jobs, blocks and retention rules. */
     if (err == OK)
         err = msg_spread(stores->result, known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
@@ -486,6 +526,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
         err = purge(stores->result, &fill.discarded, why);
     if (err == OK)
         err = check_slots(restore, stores->result, why);
+
     store_purge_done(&fill.discarded);
     free(known_ms);
     return err;

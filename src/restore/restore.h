@@ -24,8 +24,8 @@ enum {
 /* ---- sources (files.c) ------------------------------------------------------------------------------ */
 struct restore_source {
     const char *name;    /* borrowed; for error messages and warnings */
-    struct store *store; /* the opened data directory; NULL if the source is a snapshot file */
-    int fd;              /* the snapshot file; -1 for a data directory */
+    struct store *store; /* the opened data directory; NULL if the source is a backup file */
+    int fd;              /* the backup file; -1 for a data directory */
     /* Owned; the name, if the file was found in a folder of backups, and NULL otherwise. Of such a file, only the slots
      * that the restore needs are read and checked. */
     char *found_path;
@@ -39,7 +39,7 @@ struct restore_sources {
     void *arg;
 };
 
-/* Opens and adds a snapshot, standard input ("-"), the data directory of a stopped node, or the files *.full and *.diff
+/* Opens and adds a backup, standard input ("-"), the data directory of a stopped node, or the files *.full and *.diff
  * of a folder. README.md says which files of a folder are left out. path is borrowed. Call restore_sources_done
  * afterwards, also after an error.
  * Errors: ERR_NOT_FOUND, ERR_IO  it is missing or unreadable; ERR_LOCKED  a node uses it; those of store_open
@@ -78,7 +78,7 @@ struct restore_plan {
     struct ranges missing; /* the slots that neither a full backup nor a directory has */
 };
 
-/* Reads the beginning of each snapshot, and chooses and verifies a replica of each slot in the directories.
+/* Reads the beginning of each backup, and chooses and verifies a replica of each slot in the directories.
  * Errors: ERR_WRONG_IDENTITY  the sources are of different clusters; ERR_WRONG_FORMAT  they need a newer build;
  *         those of snapshot_read */
 MUST_USE enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why);
@@ -124,8 +124,8 @@ struct restore_report {
     /* Slots that may lack older delete records, jobs and blocks, which only a missing or damaged source has. */
     struct ranges without_old_records;
 
-    /* Of options.undo: */
-    uint64_t undone, returned;   /* the messages that it had deleted, and those of them that are back */
+    /* The results of options.undo. */
+    uint64_t undone, returned;   /* the messages of the undone deletes, and those of them that are back */
     struct ranges partly_undone; /* slots in which no source has some of them, and a source is damaged */
     struct restore_returned *returned_to;
     struct msg_kept *kept; /* all messages that are not back, channel by channel */

@@ -12,7 +12,7 @@ struct file {
     const struct restore_source *source; /* borrowed */
     struct snapshot_reader *reader;      /* owned */
     const struct snapshot_state *state;  /* of the reader */
-    struct why damage;                   /* the last that was found */
+    struct why damage;                   /* the last damage that was found in the file */
 };
 
 struct restore {
@@ -50,12 +50,12 @@ static inline bool is_damage(enum err err)
 MUST_USE enum err report_progress(const struct restore *restore, struct why *why);
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
-/* Reports a warning about the current slot of a source: what follows for the slot, and why. */
+/* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE". */
 void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
-/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the time up to which the slot is
- * complete; 0: it has no source. Errors: as restore_fill */
+/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the time up to which the slot
+ * is complete; 0: it has no source. Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
 
 #endif

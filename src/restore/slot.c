@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Passes the sources of one slot to a merge (msg/snapshot.h), the newest first, and deals with damage in files.
  *
- * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of their
- * rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off, the
- * slot can begin again with the others, even if they are pipes. */
+ * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of
+ * their rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off,
+ * the slot can begin again with the others, even if they are pipes. */
 #include "base/alloc.h"
 #include "restore/restoring.h"
 
@@ -14,6 +14,7 @@ struct version {
     uint64_t known_ms;
 };
 
+/* The working state of fill_slot. The *deciding* source is the newest usable one: it says which messages exist. */
 struct slot_fill {
     struct fill *fill;
     struct restore *restore;
@@ -22,11 +23,11 @@ struct slot_fill {
     const struct replica *replica; /* NULL: there is none, or it was read */
     struct raft_pos replica_end;   /* the entry up to which its log is applied */
     bool is_decided;
-    struct version decided;  /* of the deciding source. known_ms also counts sources that it is not behind */
+    struct version decided;  /* of the deciding source; note_source can raise its known_ms */
     bool needs_comparison;   /* a directory has decided, and no file has been compared with it yet */
     struct version unusable; /* the newest of the damaged sources of the slot, as far as that is known */
     struct raft_pos highest; /* the highest term and the highest index of all sources */
-    /* The position and the `since` of the last file whose rows the merge has got without damage; index 0: none. */
+    /* The position and the `since` of the last file whose rows went into the merge without damage; index 0: none. */
     struct raft_pos intact;
     uint64_t intact_since;
 };
@@ -37,17 +38,20 @@ static struct version version_of(const struct file *file)
     return (struct version){{.term = head->term, .index = head->index}, head->known_ms};
 }
 
+/* Notes the log position of a source, so that the new log can begin above it. */
 static void note_highest(struct slot_fill *slot, struct raft_pos pos)
 {
     slot->highest.term = MAX(slot->highest.term, pos.term);
     slot->highest.index = MAX(slot->highest.index, pos.index);
 }
 
-/* Notes a source that has been read. */
+/* Notes a source that has been read. The first one decides. If a later one is not ahead of it, the deciding source
+ * is complete up to the time of that one too. */
 static void note_source(struct slot_fill *slot, struct version version)
 {
     /* The new log must begin above every source. */
     assert(version.pos.index <= slot->highest.index);
+
     if (!slot->is_decided)
         slot->decided = version;
     else if (!pos_is_newer(version.pos, slot->decided.pos))
@@ -57,6 +61,7 @@ static void note_source(struct slot_fill *slot, struct version version)
 
 /* ---- the merge ------------------------------------------------------------------------------------- */
 
+/* Adds a channel that lacks messages to the report. This and the next two are the callbacks of msg_merge_options. */
 static void on_lost(struct channel channel, uint64_t count, void *arg)
 {
     const struct slot_fill *slot = arg;
@@ -64,20 +69,24 @@ static void on_lost(struct channel channel, uint64_t count, void *arg)
     if (report->lost_count == report->lost_capacity)
         report->lost =
             arena_grow(&report->arena, report->lost, report->lost_count, &report->lost_capacity, sizeof(*report->lost));
+
     channel.id = arena_copy(&report->arena, channel.id);
     report->lost[report->lost_count++] = (struct restore_lost_channel){slot->slot, channel, count};
 }
 
+/* Adds a channel into which the undo has brought messages back to the report. */
 static void on_returned(struct channel channel, struct range seqs, void *arg)
 {
     struct restore_report *report = ((const struct slot_fill *)arg)->fill->report;
     if (report->returned_to_count == report->returned_to_capacity)
         report->returned_to = arena_grow(&report->arena, report->returned_to, report->returned_to_count,
                                          &report->returned_to_capacity, sizeof(*report->returned_to));
+
     channel.id = arena_copy(&report->arena, channel.id);
     report->returned_to[report->returned_to_count++] = (struct restore_returned){channel, seqs, .expires = false};
 }
 
+/* Adds messages that the undo has not brought back to the report. */
 static void on_kept(const struct msg_kept *kept, void *arg)
 {
     const struct slot_fill *slot = arg;
@@ -85,11 +94,13 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     if (report->kept_count == report->kept_capacity)
         report->kept =
             arena_grow(&report->arena, report->kept, report->kept_count, &report->kept_capacity, sizeof(*report->kept));
+
     struct msg_kept *copy = &report->kept[report->kept_count++];
     *copy = *kept;
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
+    /* If a source of the slot is damaged, it may have had these messages. Then they count as a loss. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
@@ -117,12 +128,16 @@ static enum err restart_merge(struct slot_fill *slot, struct why *why)
     store_remove_slot_state(batch, slot->slot);
     enum err err = store_write(store, batch, false, why);
     store_batch_free(batch);
+
+    /* The removed rows may have deleted messages, so their bytes must leave the files too. */
     store_purge_add_slot(&slot->fill->discarded, slot->slot);
+
     msg_merge_free(slot->merge);
     begin_merge(slot);
     return err;
 }
 
+/* A rows_taker that passes rows to the slot's merge, and reports progress. */
 static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
 {
     struct slot_fill *slot = arg;
@@ -130,7 +145,8 @@ static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
     return err == OK ? report_progress(slot->restore, why) : err;
 }
 
-/* As blame, but not for a failed write of the result, or a refused undo. */
+/* Adds the name of the source to an error, as blame does. It leaves alone the errors that are not the source's
+ * fault: a failed write of the result, and a refused undo. */
 static enum err blame_unless_disk(const struct restore_source *source, enum err err, struct why *why)
 {
     return err == ERR_DISK_FAILED || err == ERR_DISK_FULL || err == ERR_CONFLICT ? err : blame(source, err, why);
@@ -138,6 +154,7 @@ static enum err blame_unless_disk(const struct restore_source *source, enum err 
 
 /* ---- a replica ------------------------------------------------------------------------------------- */
 
+/* Passes the slot's replica to the merge, with its log applied up to slot->replica_end. */
 static enum err read_replica(struct slot_fill *slot, struct why *why)
 {
     const struct replica *replica = slot->replica;
@@ -145,11 +162,13 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     struct snapshot_counts counts;
     assert(replica->slot == slot->slot);
     assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
+
     slot->replica = NULL;
     slot->needs_comparison = !slot->is_decided;
     note_source(slot, (struct version){end, replica->known_ms});
     if (!msg_merge_needs_source(slot->merge))
         return OK;
+
     const struct snapshot_scope scope = {slot->slot, slot->restore->plan.slot_count, end.index, .since = 0};
     msg_merge_begin_source(slot->merge, scope);
     enum err err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
@@ -160,13 +179,15 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 
 /* ---- a file ---------------------------------------------------------------------------------------- */
 
-/* How the frames after one BEGIN frame have ended. */
+/* How the frames after one BEGIN frame have ended. A file can have several such attempts at one slot, if its
+ * download was interrupted. */
 struct slot_attempt {
     bool is_whole; /* with an END frame, which had `counts` */
     struct snapshot_counts counts;
     bool has_wrong_rows; /* the frames were intact, but their rows were not */
 };
 
+/* Passes the rows of a frame to the merge. Damage in them is no error: it is noted in `attempt` and file->damage. */
 static enum err take_rows(struct slot_fill *slot, struct file *file, const struct snapshot_frame *frame,
                           struct slot_attempt *attempt, struct why *why)
 {
@@ -176,6 +197,7 @@ static enum err take_rows(struct slot_fill *slot, struct file *file, const struc
         err = add_to_merge(slot, rows, why);
     if (!is_damage(err))
         return err;
+
     attempt->has_wrong_rows = true;
     file->damage = *why;
     return OK;
@@ -190,6 +212,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
     while ((err = snapshot_read(file->reader, file->source->fd, &frame, why)) == OK) {
         if (frame.kind != SNAPSHOT_ROWS && frame.kind != SNAPSHOT_END)
             return OK;
+
         attempt->is_whole = frame.kind == SNAPSHOT_END;
         attempt->counts = frame.counts;
         bool takes_rows = frame.kind == SNAPSHOT_ROWS && is_wanted && !attempt->has_wrong_rows;
@@ -197,31 +220,38 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
         if (err != OK)
             return err;
     }
+
+    /* Damage costs only this slot: continue at the next one. Bytes after the end of a complete file remain an error. */
     if (!is_damage(err) || snapshot_is_complete(file->reader))
         return err;
     file->damage = *why;
     return snapshot_skip_damage(file->reader, file->source->fd, why);
 }
 
+/* Tells the merge that the file's rows have ended, and lets it check them against the counts of the END frame if
+ * there is one. Damage is noted as in take_rows. */
 static enum err end_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     bool has_counts = attempt->is_whole && !attempt->has_wrong_rows;
     enum err err = msg_merge_end_source(slot->merge, has_counts ? &attempt->counts : NULL, why);
     if (!is_damage(err))
         return err;
+
     attempt->has_wrong_rows = true;
     file->damage = *why;
     return OK;
 }
 
-/* Whether a newer file, which the merge has got, has every live message of this one. So a restore reads one of the
- * differential backups of a day. An undo also wants the messages that were deleted between them. */
+/* Returns whether a newer file that is already in the merge has every live message of this one. So a restore reads
+ * only one of the differential backups of a day. An undo needs all of them, for the messages that were deleted
+ * between them. */
 static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 {
     return slot->restore->options.undo == NULL && slot->intact.index > 0 &&
            !pos_is_newer(version_of(file).pos, slot->intact) && file->state->head.since >= slot->intact_since;
 }
 
+/* Reads one attempt at the slot from a file, and leaves the file at its next BEGIN frame. */
 static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
 {
     const struct snapshot_head *head = &file->state->head;
@@ -229,9 +259,12 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     struct slot_attempt attempt = {0};
     assert(head->slot == slot->slot);
     uint64_t since = head->since; /* read_frames moves the head to the next slot */
+
+    /* The merge gets the rows if they may supply messages, or if the file must be compared with the deciding source. */
     bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
     bool is_wanted = may_supply || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
     note_highest(slot, version.pos);
+
     enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
     if (err == OK && is_wanted)
         msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
@@ -241,6 +274,9 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         err = read_frames(slot, file, is_wanted, &attempt, why);
     if (err != OK)
         return err;
+
+    /* If the slot begins again, this attempt was interrupted. Otherwise a whole catalog is enough to decide, even if
+     * the messages after it break off. */
     bool is_repeated = file->state->slots_done == slot->slot;
     bool has_catalog = is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
     bool can_decide = has_catalog && !is_repeated;
@@ -248,6 +284,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         err = end_attempt(slot, file, &attempt, why);
     if (err != OK)
         return err;
+
     bool is_intact = attempt.is_whole && !attempt.has_wrong_rows;
     if (!is_intact && !is_repeated)
         warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
@@ -255,6 +292,7 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         slot->intact = version.pos;
         slot->intact_since = since;
     }
+
     bool has_counted = is_intact || (can_decide && !attempt.has_wrong_rows);
     assert(is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
     if (has_counted) {
@@ -262,12 +300,15 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         note_source(slot, version);
         return OK;
     }
+
+    /* The file cannot be used. If it was to decide, remove what it has written, so that the next source decides. */
     if (!is_repeated && pos_is_newer(version.pos, slot->unusable.pos))
         slot->unusable.pos = version.pos;
     return slot->is_decided ? OK : restart_merge(slot, why);
 }
 
-/* The newer file is read first. Of equal ones, that which leaves out less. */
+/* Returns whether file a is read before file b. The newer one comes first. At the same position, it is the one that
+ * leaves out less: a lower `since`. */
 static bool comes_before(const struct file *a, const struct file *b)
 {
     if (pos_is_newer(version_of(a).pos, version_of(b).pos))
@@ -315,17 +356,22 @@ static struct raft_pos end_of(const struct replica *replica, const struct file *
     return may_be_replaced ? replica->committed : replica->last;
 }
 
+/* Reads all sources of the slot into the merge, the newest first. */
 static enum err read_sources(struct slot_fill *slot, struct why *why)
 {
     const struct replica *replica = &slot->restore->replicas[slot->slot];
     enum err err = OK;
+
     if (replica->source != NULL) {
         slot->replica = replica;
         slot->replica_end = end_of(replica, next_file(slot));
         note_highest(slot, replica->last);
     }
+
     slot->unusable.pos = slot->restore->damaged[slot->slot];
     note_skipped_files(slot);
+
+    /* The replica takes its place among the files by its log position. */
     for (struct file *file; err == OK && (file = next_file(slot)) != NULL;)
         if (slot->replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos))
             err = read_replica(slot, why);
@@ -336,11 +382,13 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     return err;
 }
 
+/* Adds the result of a slot to the report. */
 static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
     assert(slot->replica == NULL);
     assert(next_file(slot) == NULL); /* no source of the slot is left unread */
     assert(slot->is_decided || result->messages == 0);
+
     struct restore_report *report = slot->fill->report;
     uint64_t known_ms = MAX(slot->decided.known_ms, slot->restore->plan.cluster.began_ms);
     report->messages += result->messages;
@@ -349,6 +397,9 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     report->returned += result->returned;
     if (result->lacks_old_records)
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
+
+    /* If a damaged source was newer than the one that has decided, the slot is listed with a time of its own. Only
+     * the other slots count for the time of the report. */
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
     } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
@@ -365,8 +416,11 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
 {
     struct slot_fill slot = {.fill = fill, .restore = fill->restore, .slot = fill->restore->slot};
     struct msg_merge_result result = {0};
+
     begin_merge(&slot);
     enum err err = read_sources(&slot, why);
+
+    /* The new log begins far above all sources, so that no message id is used twice. */
     const struct raft_pos next = {.term = slot.highest.term + 1, .index = slot.highest.index + RESTORE_INDEX_GAP};
     if (err == OK && slot.highest.index > SNAPSHOT_INDEX_MAX)
         err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
@@ -375,11 +429,13 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
     msg_merge_free(slot.merge);
     if (err != OK)
         return err;
+
     if (result.needs_purge)
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
-    /* If old records are missing, a job that the slot lacks may have ended there. msg_spread must not begin it again. */
+    /* If old records are missing, a job that the slot lacks may have ended there. A later time keeps msg_spread from
+     * beginning it again. */
     *ret_known_ms = slot.decided.known_ms + (result.lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
     return OK;
 }
