@@ -189,8 +189,10 @@ enum err store_write_log(struct store *store, struct store_batch *batch, struct 
     assert(batch->store == store && !store->read_only && !store_batch_has_rows(batch));
 
     enum err err = raftlog_write(store->log, &batch->log, true, why);
-    atomic_fetch_add(&store->writes, err == OK);
-    atomic_fetch_add(&store->synced_writes, err == OK);
+    if (err == OK) {
+        atomic_fetch_add(&store->writes, 1);
+        atomic_fetch_add(&store->synced_writes, 1);
+    }
 
     store_batch_clear(batch);
     return err;

@@ -44,13 +44,22 @@ static bool is_same_request(const struct row_delete_record *a, const struct row_
                           bytes_of(b->ranges, b->ranges_count * sizeof(*b->ranges)));
 }
 
+/* Returns the level of the largest block that begins at `start` and has at most `count` seqs. count is not 0. */
+static int largest_level(uint64_t start, uint64_t count)
+{
+    /* A block of level n begins at a multiple of 2^n. The added bit limits the level to LEVEL_MAX. */
+    int aligned_level = __builtin_ctzll(start | UINT64_C(1) << LEVEL_MAX);
+    int fitting_level = 63 - __builtin_clzll(count); /* log2(count), rounded down */
+    return MIN(aligned_level, fitting_level);
+}
+
 /* Divides the record's ranges into blocks, and returns their number. Unless `visit` is NULL, calls it with the key
  * of each block. */
 static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
     bool is_forgotten = row->channel.id.len == 0;
-    if (is_forgotten || (row->deleted_count == 0 && !record_is_note(row)))
+    if (is_forgotten)
         return 0;
 
     if (record_is_note(row)) {
@@ -62,11 +71,14 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
         return 1;
     }
 
+    if (row->deleted_count == 0)
+        return 0;
+
     uint64_t count = 0;
     for (uint32_t i = 0; i < row->ranges_count; i++) {
         uint64_t start = row->ranges[i].start;
         for (uint64_t left = row->ranges[i].end - start + 1; left > 0; count++) {
-            int level = MIN(__builtin_ctzll(start | UINT64_C(1) << LEVEL_MAX), 63 - __builtin_clzll(left));
+            int level = largest_level(start, left);
             if (visit != NULL) {
                 struct store_key key;
                 key_delete_block(&key, slot, row->channel, (uint8_t)level, start, row->log_index);
@@ -123,10 +135,13 @@ static enum err read_first(struct store *store, const struct store_snapshot *sna
                                              key_bytes(lower), key_bytes(upper), false);
 
     ops->iter_first(iter);
-    enum err err =
-        iter->valid ? record_opaque_decode(STORE_DELETE_LOG, iter->key, iter->value, &(struct bytes){0}) : OK;
-    if (err == OK && iter->valid && !key_delete_index_parse(iter->key, log_index))
-        err = ERR_CORRUPT;
+    enum err err = OK;
+    if (iter->valid) {
+        /* The value is empty, and is decoded only to verify the checksum. */
+        err = record_opaque_decode(STORE_DELETE_LOG, iter->key, iter->value, &(struct bytes){0});
+        if (err == OK && !key_delete_index_parse(iter->key, log_index))
+            err = ERR_CORRUPT;
+    }
 
     enum err closed = ops->iter_close(iter);
     return err == OK ? closed : err;
@@ -176,17 +191,18 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
     bool is_first = false;
     enum err err = OK;
     for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {
-        /* The block of this level that contains seq is [seq & ~mask, seq | mask]. */
-        uint64_t mask = (UINT64_C(1) << level) - 1, before = found;
-        if ((seq & ~mask) < deleted_range.start || (seq | mask) > deleted_range.end)
+        uint64_t mask = (UINT64_C(1) << level) - 1;
+        struct range block = {seq & ~mask, seq | mask}; /* the block of this level that contains seq */
+        if (block.start < deleted_range.start || block.end > deleted_range.end)
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
 
         /* `found` is the upper bound, so only an earlier record can replace it. */
         struct store_key lower, upper;
-        key_delete_block(&lower, slot, channel, level, seq & ~mask, 0);
-        key_delete_block(&upper, slot, channel, level, seq & ~mask, found);
+        key_delete_block(&lower, slot, channel, level, block.start, 0);
+        key_delete_block(&upper, slot, channel, level, block.start, found);
+        uint64_t found_before = found;
         err = read_first(store, snapshot, &lower, &upper, &found);
-        if (err == OK && found != before)
+        if (err == OK && found != found_before)
             err = read_is_first(store, snapshot, slot, found, &is_first);
     }
 

@@ -83,8 +83,8 @@ static struct store_iter *iter_new(struct store *store, enum kind kind)
 }
 
 /* Opens the engine's iterator. lower and upper must be set. */
-static struct store_iter *start(struct store_iter *iter, const struct store_snapshot *snapshot,
-                                enum store_family family)
+static struct store_iter *open_rows(struct store_iter *iter, const struct store_snapshot *snapshot,
+                                    enum store_family family)
 {
     struct engine *engine = iter->store->engine;
     bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED || iter->kind == KIND_DEDUP;
@@ -118,7 +118,7 @@ struct store_iter *store_iter_configs(struct store *store, uint32_t slot)
     key_config(&iter->lower, slot, 0);
     key_config(&iter->upper, slot, UINT64_MAX);
     key_step(&iter->upper);
-    return start(iter, NULL, STORE_SLOTS);
+    return open_rows(iter, NULL, STORE_SLOTS);
 }
 
 struct store_iter *store_iter_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -130,7 +130,7 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
     key_channel_seq(&iter->lower, slot, channel, from);
     key_channel_seq(&iter->upper, slot, channel, to);
     key_step(&iter->upper);
-    return start(iter, snapshot, STORE_MESSAGES);
+    return open_rows(iter, snapshot, STORE_MESSAGES);
 }
 
 /* Sets the bounds to all keys of the slot, or of all slots. */
@@ -150,7 +150,7 @@ struct store_iter *store_iter_slot_messages(struct store *store, const struct st
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_MESSAGES);
     bound_slot(iter, slot);
-    return start(iter, snapshot, STORE_MESSAGES);
+    return open_rows(iter, snapshot, STORE_MESSAGES);
 }
 
 struct store_iter *store_iter_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -185,7 +185,7 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
             iter->lower = next;
     }
 
-    return start(iter, snapshot, STORE_CHANNELS);
+    return open_rows(iter, snapshot, STORE_CHANNELS);
 }
 
 struct store_iter *store_iter_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -203,14 +203,14 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
 
     iter->seeks = true;
     iter->at = descending ? to : from;
-    return start(iter, snapshot, STORE_DELETED);
+    return open_rows(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_slot_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_DELETED);
     bound_slot(iter, slot);
-    return start(iter, snapshot, STORE_DELETED);
+    return open_rows(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -226,13 +226,15 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
         key_delete_index(&iter->lower, slot, *channel, from);
         key_delete_index(&iter->upper, slot, *channel, to);
         /* Index and records must be read from the same snapshot. */
+        if (snapshot == NULL) {
+            iter->own_snapshot = store_snapshot_new(store);
+            snapshot = iter->own_snapshot;
+        }
         iter->snapshot = snapshot;
-        if (snapshot == NULL)
-            iter->snapshot = snapshot = iter->own_snapshot = store_snapshot_new(store);
     }
 
     key_step(&iter->upper);
-    return start(iter, snapshot, STORE_DELETE_LOG);
+    return open_rows(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -243,7 +245,7 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
     key_step(&iter->lower);
     key_delete_blocks(&iter->upper, slot);
-    return start(iter, snapshot, STORE_DELETE_LOG);
+    return open_rows(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -252,7 +254,7 @@ struct store_iter *store_iter_delete_blocks(struct store *store, const struct st
     key_delete_blocks(&iter->lower, slot);
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
-    return start(iter, snapshot, STORE_DELETE_LOG);
+    return open_rows(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -262,7 +264,7 @@ struct store_iter *store_iter_edits(struct store *store, const struct store_snap
     key_edit(&iter->lower, slot, channel, from);
     key_edit(&iter->upper, slot, channel, to);
     key_step(&iter->upper);
-    return start(iter, snapshot, STORE_INDEXES);
+    return open_rows(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -270,7 +272,7 @@ struct store_iter *store_iter_slot_edits(struct store *store, const struct store
     struct store_iter *iter = iter_new(store, KIND_EDITS);
     key_edits(&iter->lower, slot);
     key_ttls(&iter->upper, slot, NULL);
-    return start(iter, snapshot, STORE_INDEXES);
+    return open_rows(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -278,7 +280,7 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
     struct store_iter *iter = iter_new(store, KIND_DEDUP);
     iter->slot = slot;
     bound_slot(iter, slot);
-    return start(iter, snapshot, STORE_DEDUP);
+    return open_rows(iter, snapshot, STORE_DEDUP);
 }
 
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -294,7 +296,7 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
         key_user_channel(&iter->lower, slot, from_uid, after);
         key_step(&iter->lower);
     }
-    return start(iter, snapshot, STORE_USERS);
+    return open_rows(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -310,7 +312,7 @@ struct store_iter *store_iter_users_after(struct store *store, const struct stor
         key_user_channel(&iter->lower, slot, from_uid, channel);
         key_step(&iter->lower);
     }
-    return start(iter, snapshot, STORE_USERS);
+    return open_rows(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -319,7 +321,7 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
     key_delete_job(&iter->lower, slot, 0);
     key_delete_job(&iter->upper, slot, UINT64_MAX);
     key_step(&iter->upper);
-    return start(iter, snapshot, STORE_USERS);
+    return open_rows(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
@@ -329,7 +331,7 @@ struct store_iter *store_iter_delete_jobs_before(struct store *store, const stru
     iter->descending = true;
     key_delete_job(&iter->lower, slot, 0);
     key_delete_job(&iter->upper, slot, log_index);
-    return start(iter, snapshot, STORE_USERS);
+    return open_rows(iter, snapshot, STORE_USERS);
 }
 
 /* ---- moving ------------------------------------------------------------------------------------ */
@@ -361,22 +363,31 @@ void store_iter_expect_deleted_range(struct store_iter *iter, struct range delet
         iter->known = deleted_range;
 }
 
+/* Returns the start of the deleted range that follows iter->known, or UINT64_MAX if there is none. Moves the engine's
+ * iterator. */
+static uint64_t find_after_known(struct store_iter *iter)
+{
+    seek_to(iter, iter->known.end);
+    if (!iter->rows->valid)
+        return UINT64_MAX;
+
+    uint64_t start;
+    bool parsed = key_channel_seq_parse(iter->rows->key, &iter->slot, &(struct channel){0}, &start);
+    return parsed ? start : UINT64_MAX;
+}
+
 /* Returns whether iter->known is the last deleted range that starts at or before seq. May move the engine's
  * iterator. */
 static bool is_known_last(struct store_iter *iter, uint64_t seq)
 {
     if (iter->known.start == 0 || seq < iter->known.start)
         return false;
+    if (seq <= iter->known.end)
+        return true;
 
-    /* Look up once where the next range starts. UINT64_MAX means that there is none. */
-    if (seq > iter->known.end && iter->after_known == 0) {
-        seek_to(iter, iter->known.end);
-        if (!iter->rows->valid ||
-            !key_channel_seq_parse(iter->rows->key, &iter->slot, &(struct channel){0}, &iter->after_known))
-            iter->after_known = UINT64_MAX;
-    }
-
-    return seq <= iter->known.end || seq < iter->after_known;
+    if (iter->after_known == 0)
+        iter->after_known = find_after_known(iter);
+    return seq < iter->after_known;
 }
 
 /* Moves to the last row with a seq of at most `seq`. If that is the known deleted range, it goes there directly, and
@@ -396,13 +407,16 @@ static void seek_before(struct store_iter *iter, uint64_t seq)
 /* Moves to the deleted range that contains iter->at, or else to the next range. For ascending iteration. */
 static void seek_deleted_range(struct store_iter *iter)
 {
-    struct row_deleted row;
     seek_before(iter, iter->at);
-    if (iter->rows->valid)
+    if (iter->rows->valid) {
+        struct row_deleted row;
         iter->err = record_deleted_decode(iter->rows->key, iter->rows->value, &row);
+        if (iter->err != OK || row.end >= iter->at)
+            return;
+    }
 
-    if (iter->err == OK && (!iter->rows->valid || row.end < iter->at))
-        seek_to(iter, iter->at);
+    /* No range contains iter->at. */
+    seek_to(iter, iter->at);
 }
 
 /* Returns whether the current row is a long deleted range. Many removed rows can follow it, left by the ranges that
@@ -412,30 +426,48 @@ static bool is_long_deleted_range(const struct store_iter *iter)
     return iter->kind == KIND_DELETED && iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
 }
 
-/* Moves the engine's iterator to the row that comes next: by a pending seek, to the first row, or by a step. */
+/* Makes the seek to iter->at that store_iter_seek or store_iter_deleted has asked for. */
+static void seek_pending(struct store_iter *iter)
+{
+    if (iter->descending)
+        seek_before(iter, iter->at);
+    else if (iter->kind == KIND_DELETED)
+        seek_deleted_range(iter);
+    else
+        seek_to(iter, iter->at);
+}
+
+/* Moves from the current row to the next one in the iterator's direction. Where a step would pass over the removed rows
+ * inside a long deleted range, it seeks instead. */
+static void step(struct store_iter *iter)
+{
+    const struct engine_ops *ops = iter->store->engine->ops;
+    if (iter->descending) {
+        bool is_known_next = iter->after_known != 0 && iter->seq == iter->after_known;
+        if (is_known_next)
+            seek_to(iter, iter->known.start);
+        else
+            ops->iter_prev(iter->rows);
+    } else if (is_long_deleted_range(iter)) {
+        seek_to(iter, iter->row.deleted.end);
+    } else {
+        ops->iter_next(iter->rows);
+    }
+}
+
+/* Moves the engine's iterator to the row that store_iter_next is to return. */
 static void move(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
-    if (iter->seeks && iter->descending)
-        seek_before(iter, iter->at);
-    else if (iter->seeks && iter->kind == KIND_DELETED)
-        seek_deleted_range(iter);
-    else if (iter->seeks)
-        seek_to(iter, iter->at);
+    if (iter->seeks)
+        seek_pending(iter);
     else if (!iter->is_started && iter->descending)
         ops->iter_last(iter->rows);
     else if (!iter->is_started)
         ops->iter_first(iter->rows);
-    else if (!iter->rows->valid)
-        return;
-    else if (iter->descending && iter->after_known != 0 && iter->seq == iter->after_known)
-        seek_to(iter, iter->known.start);
-    else if (iter->descending)
-        ops->iter_prev(iter->rows);
-    else if (is_long_deleted_range(iter))
-        seek_to(iter, iter->row.deleted.end);
-    else
-        ops->iter_next(iter->rows);
+    else if (iter->rows->valid)
+        step(iter);
+
     iter->is_started = true;
     iter->seeks = false;
 }
@@ -531,21 +563,26 @@ static enum err decode(struct store_iter *iter)
  * Only a search in all channel types needs this check. */
 static bool fits_prefix(struct store_iter *iter)
 {
-    uint32_t slot, type;
-    struct channel channel;
-    struct store_key key;
+    if (!iter->all_types)
+        return true;
 
-    if (!iter->all_types || !key_channel_parse(iter->rows->key, &slot, &channel) ||
-        bytes_has_prefix(channel.id, iter->prefix))
+    uint32_t slot;
+    struct channel channel;
+    if (!key_channel_parse(iter->rows->key, &slot, &channel))
+        return true; /* decode reports the malformed key */
+    if (bytes_has_prefix(channel.id, iter->prefix))
         return true;
 
     /* If this id sorts after the prefix, the rest of its type does too. The next candidate then has the next type. */
-    type = channel.type;
-    if (bytes_compare(channel.id, iter->prefix) > 0 && ++type > UINT8_MAX) {
+    uint32_t type = channel.type;
+    if (bytes_compare(channel.id, iter->prefix) > 0)
+        type++;
+    if (type > UINT8_MAX) {
         iter->has_ended = true;
         return false;
     }
 
+    struct store_key key;
     key_channel_prefix(&key, slot, type, iter->prefix);
     iter->store->engine->ops->iter_seek(iter->rows, key_bytes(&key));
     return false;
@@ -601,7 +638,8 @@ void store_iter_skip_damaged(struct store_iter *iter)
 bool store_iter_next(struct store_iter *iter)
 {
     while (iter->err == OK && !iter->has_ended) {
-        if (iter->kind == KIND_ENTRIES ? next_entry(iter) : next_row(iter))
+        bool has_row = iter->kind == KIND_ENTRIES ? next_entry(iter) : next_row(iter);
+        if (has_row)
             return true;
 
         /* Only a damaged row can be skipped. store_iter_done reports it later. */

@@ -123,17 +123,21 @@ static enum err decode_entry(struct bytes key, struct bytes value, struct job_en
 /* Sets [lower, upper) to the keys of the index entries in `range`. */
 static void set_bounds(uint32_t slot, struct job_range range, struct store_key *lower, struct store_key *upper)
 {
+    /* Begin with the whole index. */
     uint8_t index = (uint8_t)range.index;
     key_job_index(lower, slot, index);
     *upper = *lower;
     key_end_of_prefix(upper);
-    if (range.extent == JOB_RANGE_WHOLE)
-        return;
 
-    struct store_key *after = range.extent == JOB_RANGE_AT ? upper : lower;
-    key_job_entry(lower, slot, index, range.name, range.number, 0);
-    key_job_entry(after, slot, index, range.name, range.number, UINT64_MAX);
-    key_step(after);
+    /* The entries with one name and number differ only in their log index, from 0 to UINT64_MAX. */
+    if (range.extent == JOB_RANGE_AT) {
+        key_job_entry(lower, slot, index, range.name, range.number, 0);
+        key_job_entry(upper, slot, index, range.name, range.number, UINT64_MAX);
+        key_step(upper);
+    } else if (range.extent == JOB_RANGE_AFTER) {
+        key_job_entry(lower, slot, index, range.name, range.number, UINT64_MAX);
+        key_step(lower);
+    }
 }
 
 enum err store_visit_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,

@@ -5,6 +5,7 @@
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
  * because the rows of an install become durable before the log is reset. So at startup, fit_slot adjusts each slot's
  * log to the applied position. */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -165,10 +166,7 @@ enum fit { FITS, BEGINS_AFTER, IS_OTHER };
 static enum err compare(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds, enum fit *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
-    struct store_value value;
-    struct raftlog_entry entry;
     *ret = IS_OTHER;
-
     if (applied->index > bounds->last)
         return OK;
     if (applied->index == bounds->base) {
@@ -176,13 +174,18 @@ static enum err compare(struct store *store, uint32_t slot, const struct raftlog
         return OK;
     }
 
-    /* The log has an entry at the applied index. It fits if that entry has the applied term, and none up to it is
-     * lost. */
-    uint64_t lost = raftlog_find_lost(store->log, slot, 0);
+    uint64_t first_lost = raftlog_find_lost(store->log, slot, 0);
+    bool has_lost_applied = first_lost != 0 && first_lost <= applied->index;
+
+    /* The log has an entry at the applied index. Its term shows whether it is the entry that was applied. */
+    struct store_value value;
+    struct raftlog_entry entry;
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
-    if (err == ERR_CORRUPT || (err == OK && entry.term == applied->term))
-        *ret = err == OK && (lost == 0 || lost > applied->index) ? FITS : BEGINS_AFTER;
+    if (err == ERR_CORRUPT)
+        *ret = BEGINS_AFTER;
+    else if (err == OK && entry.term == applied->term)
+        *ret = has_lost_applied ? BEGINS_AFTER : FITS;
     store_value_done(&value);
     return err == ERR_CORRUPT ? OK : err;
 }
@@ -199,8 +202,8 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     raftlog_get_bounds(store->log, slot, &bounds);
     uint64_t lost = raftlog_find_lost(store->log, slot, applied->index);
     if (lost != 0 && !accepts_loss)
-        return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %llu of the Raft log is damaged; " STORE_RESYNC, slot,
-                       (unsigned long long)lost);
+        return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %" PRIu64 " of the Raft log is damaged; " STORE_RESYNC,
+                       slot, lost);
 
     if (applied->index < bounds.base || applied->index == 0) {
         /* There is nothing to compare: the slot is empty, or a full install is in progress. Reset the log only if the
@@ -250,9 +253,9 @@ static bool has_entries(struct store *store)
 enum err store_open_log(struct store *store, const struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
-    bool creates = store->identity.created || options->accept_short_log;
+    bool may_be_missing = store->identity.created || options->accept_short_log;
     enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,
-                                creates && !options->read_only, options->read_only, &store->log, why);
+                                may_be_missing && !options->read_only, options->read_only, &store->log, why);
 
     /* A read-only store can do without a Raft log. */
     if (err == ERR_NOT_FOUND && options->read_only)
@@ -260,10 +263,16 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
 
-    /* A new database must not meet the log of an earlier one. */
-    if (store->identity.created && (err == ERR_WRONG_IDENTITY || (err == OK && has_entries(store))))
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
+    /* If a new database finds a log that was used, the database of that log is lost. */
+    if (store->identity.created) {
+        bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && has_entries(store));
+        if (was_used)
+            return why_set(why, ERR_LOG_TOO_SHORT,
+                           "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
+    }
+    if (err != OK)
+        return err;
 
-    return err == OK ? fit_slots(store, options->accept_short_log || options->read_only, options->read_only, why) : err;
+    bool accepts_loss = options->accept_short_log || options->read_only;
+    return fit_slots(store, accepts_loss, options->read_only, why);
 }

@@ -21,6 +21,7 @@
  * The caller first syncs a batch of log writes, then calls promise_write, and then sends its vote or
  * acknowledgement. If a promise is lower than the previous one, it is written and synced before the batch. So the
  * file never promises more than the log contains. */
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,7 +32,8 @@
 
 enum { HEAD_BYTES = 4096, COVER_AT = 3072, COVER_BYTES = 17, PLACE_BYTES = 1024, PLACES = 3, FILE_VERSION = 1 };
 enum { SYNCED_BATCH_AT = 3584, SYNCED_BATCH_BYTES = 8 };
-enum { RECORD_USED_BYTES = 16 + PAGE_SLOTS * 32 + 4 };
+enum { RECORD_HEAD_BYTES = 16, ROW_BYTES = 32, CRC_BYTES = 4 };
+enum { RECORD_USED_BYTES = RECORD_HEAD_BYTES + PAGE_SLOTS * ROW_BYTES + CRC_BYTES };
 #define HEAD_MAGIC "LETHEPRM"
 #define RECORD_MAGIC 0x4d4f5250u
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
@@ -102,10 +104,13 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
 static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
     struct reader reader = reader_of(place);
-    struct bytes covered = bytes_of(place.data, RECORD_USED_BYTES - 4);
-    struct reader crc = reader_of(bytes_of(place.data + covered.len, 4));
-    if (reader_le32(&reader) != RECORD_MAGIC || reader_le32(&reader) != page ||
-        reader_le32(&crc) != record_crc(incarnation, covered))
+    struct bytes covered = bytes_of(place.data, RECORD_USED_BYTES - CRC_BYTES);
+    struct reader crc = reader_of(bytes_of(place.data + covered.len, CRC_BYTES));
+    uint32_t magic = reader_le32(&reader);
+    uint32_t stored_page = reader_le32(&reader);
+    if (magic != RECORD_MAGIC || stored_page != page)
+        return 0;
+    if (reader_le32(&crc) != record_crc(incarnation, covered))
         return 0;
 
     uint64_t number = reader_le64(&reader);
@@ -161,7 +166,9 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
                        "the promise file has format %u, this version knows %d: run the version "
                        "that wrote it",
                        version, FILE_VERSION);
-    if (ret->slot_count == 0 || ret->slot_count > SLOTS_MAX || file.len < place_offset(pages_of(ret->slot_count), 0))
+    bool is_count_valid = ret->slot_count > 0 && ret->slot_count <= SLOTS_MAX;
+    bool has_all_pages = is_count_valid && file.len >= place_offset(pages_of(ret->slot_count), 0);
+    if (!has_all_pages)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
     return OK;
 }
@@ -172,8 +179,8 @@ static enum err check_head(const struct promise_head *head, const struct store_i
         return OK;
     return why_set(why, ERR_WRONG_IDENTITY,
                    "the promise file belongs to another data directory "
-                   "(incarnation %016llx): restore the file of this one",
-                   (unsigned long long)head->incarnation);
+                   "(incarnation %016" PRIx64 "): restore the file of this one",
+                   head->incarnation);
 }
 
 enum err promise_create(struct engine *engine, const struct store_identity *identity, struct why *why)
@@ -219,7 +226,7 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t n
 static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation)
 {
     struct promise_cover cover;
-    struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + 4));
+    struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + CRC_BYTES));
     cover.boot_id = reader_le64(&reader);
     cover.place = reader_le64(&reader);
     cover.was_behind = reader_u8(&reader) != 0;
@@ -250,7 +257,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
 /* Returns 0 if the number was never written, or a power cut has torn it. */
 static uint64_t decode_synced_batch(struct bytes file, uint64_t incarnation)
 {
-    struct reader reader = reader_of(bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES + 4));
+    struct reader reader = reader_of(bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES + CRC_BYTES));
     uint64_t number = reader_le64(&reader);
     uint32_t crc = record_crc(incarnation, bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES));
     return reader_le32(&reader) == crc ? number : 0;
@@ -367,13 +374,17 @@ void promise_get(const struct promise *promise, uint32_t slot, struct promise_ro
     mutex_unlock(lock);
 }
 
+static bool is_same_promise(const struct promise_row *a, const struct promise_row *b)
+{
+    return a->term == b->term && a->vote == b->vote && a->last_index == b->last_index && a->last_term == b->last_term;
+}
+
 void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row)
 {
     assert(slot < promise->slot_count);
     mutex_lock(&promise->lock);
     struct promise_row *old = &promise->rows[slot];
-    if (old->term != row->term || old->vote != row->vote || old->last_index != row->last_index ||
-        old->last_term != row->last_term) {
+    if (!is_same_promise(old, row)) {
         *old = *row;
         promise->pages[slot / PAGE_SLOTS].is_dirty = true;
         promise->is_dirty = true;

@@ -17,6 +17,12 @@ static bool key_is(struct bytes key, const struct store_key *made)
     return bytes_is_equal(key, key_bytes(made));
 }
 
+/* Returns the slot of a key that begins with one, or 0 if the key is too short. */
+static uint32_t slot_of_key(struct bytes key)
+{
+    return key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
+}
+
 bool store_is_replicated_key(uint64_t key)
 {
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
@@ -26,7 +32,7 @@ bool store_is_replicated_key(uint64_t key)
 }
 
 /* Decodes a slot value. Only replicated values are valid. */
-static enum err decode_small(struct bytes key, struct bytes value, struct store_row *ret)
+static enum err decode_slot_value(struct bytes key, struct bytes value, struct store_row *ret)
 {
     if (key.len != SMALL_KEY_BYTES)
         return ERR_CORRUPT;
@@ -47,7 +53,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 {
     if (key.len < 2 || !key_delete_record_parse(key, &ret->number))
         return ERR_CORRUPT;
-    ret->slot = (uint32_t)key.data[0] << 8 | key.data[1];
+    ret->slot = slot_of_key(key);
 
     /* Building the key again checks the kind of the row too. */
     struct store_key made;
@@ -63,7 +69,7 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 /* Decodes a row of STORE_USERS: a proof, a delete job, or a user's channel. */
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
-    ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
+    ret->slot = slot_of_key(key);
 
     if (key_proof_parse(key, &(uint8_t){0}, &ret->number)) {
         ret->kind = STORE_USERS_PROOF;
@@ -98,7 +104,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     enum err err;
     switch (family) {
     case STORE_SLOTS:
-        err = decode_small(key, value, &row);
+        err = decode_slot_value(key, value, &row);
         break;
     case STORE_MESSAGES:
         parsed = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
@@ -118,7 +124,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     case STORE_DEDUP:
         parsed = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
         err = record_dedup_decode(key, value, &row.dedup);
-        row.slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
+        row.slot = slot_of_key(key);
         break;
     case STORE_USERS:
         err = decode_user(key, value, &row);

@@ -31,9 +31,12 @@ void store_count_reads(atomic_uint *count)
 /* Makes this thread's read count odd, and adds `step`. So step 0 marks the beginning of a read, and step 1 its end. */
 static void count_step(unsigned step)
 {
-    if (reads_count != NULL) /* only this thread writes the counter */
-        atomic_store_explicit(reads_count, (atomic_load_explicit(reads_count, memory_order_relaxed) | 1) + step,
-                              memory_order_relaxed);
+    if (reads_count == NULL)
+        return;
+
+    /* Only this thread writes the counter, so the two accesses need not be one atomic operation. */
+    unsigned during_read = atomic_load_explicit(reads_count, memory_order_relaxed) | 1;
+    atomic_store_explicit(reads_count, during_read + step, memory_order_relaxed);
 }
 
 void engine_begin_read(void)
@@ -244,9 +247,12 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
                                              key_bytes(&upper), false);
     /* Check first that the range has a row. Otherwise RocksDB would search backwards through the removed rows of all
      * earlier channels. */
-    if (family == STORE_MESSAGES)
+    bool may_have_row = true;
+    if (family == STORE_MESSAGES) {
         ops->iter_first(iter);
-    if (family != STORE_MESSAGES || iter->valid)
+        may_have_row = iter->valid;
+    }
+    if (may_have_row)
         ops->iter_last(iter);
 
     enum err err = ERR_NOT_FOUND;

@@ -409,9 +409,11 @@ static void user_channel_fields(struct codec *codec, void *row)
     if (codec_is_reading(codec)) {
         channel->idle_index = 0;
         channel->is_idle = false;
-    }
-    if (codec_is_reading(codec) ? reader_left(&codec->in) == 0 : channel->idle_index == 0)
+        if (reader_left(&codec->in) == 0)
+            return;
+    } else if (channel->idle_index == 0) {
         return;
+    }
 
     CODEC_NUMBERS(codec, &channel->idle_index);
     codec_bool(codec, &channel->is_idle);
@@ -444,7 +446,9 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
 {
     *ret = (struct row_proof){0};
     enum err err = decode(STORE_USERS, key, value, proof_fields, ret);
-    return err != OK || key_proof_parse(key, &ret->scope, &ret->purged) ? err : ERR_CORRUPT;
+    if (err != OK)
+        return err;
+    return key_proof_parse(key, &ret->scope, &ret->purged) ? OK : ERR_CORRUPT;
 }
 
 /* Returns whether each name in a selection's list of users has a valid length. */

@@ -68,8 +68,12 @@ struct sample {
 static struct sample sample_begin(bool is_lookup)
 {
     static _Thread_local unsigned lookups;
-    struct sample sample = {.is_sampled = is_lookup && lookups++ % SAMPLE_EVERY == 0,
-                            .is_timed = rocks_begin_timed_read()};
+    struct sample sample = {.is_timed = rocks_begin_timed_read()};
+    if (is_lookup) {
+        sample.is_sampled = lookups % SAMPLE_EVERY == 0;
+        lookups++;
+    }
+
     if (sample.is_sampled || sample.is_timed) {
         sample.counters = rocksdb_perfcontext_create();
         rocksdb_perfcontext_reset(sample.counters);
@@ -118,9 +122,14 @@ static rocksdb_column_family_handle_t *handle_of(struct engine *engine, enum sto
 }
 
 /* ---- errors ------------------------------------------------------------------------------------- */
+static bool begins_with(const char *error, const char *prefix)
+{
+    return strncmp(error, prefix, strlen(prefix)) == 0;
+}
+
 static bool is_corruption(const char *error)
 {
-    return strncmp(error, "Corruption", strlen("Corruption")) == 0;
+    return begins_with(error, "Corruption");
 }
 
 /* Records that a table is damaged, in memory and in the file `damage`. Returns false if the file could not be
@@ -155,8 +164,7 @@ enum err rocks_found_damage(struct rocks *rocks, const char *error)
 enum err rocks_read_error(struct rocks *rocks, char *error)
 {
     /* These two mean that the read would need a file; see only_cached. */
-    if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
-        strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) {
+    if (begins_with(error, "Result incomplete") || begins_with(error, "Operation timed out")) {
         rocksdb_free(error);
         return engine_would_wait();
     }
@@ -171,8 +179,13 @@ enum err rocks_read_error(struct rocks *rocks, char *error)
  * already opened that way, reopening cannot help, and the result is ERR_DISK_FAILED. */
 static enum err write_error(struct rocks *rocks, char *error, struct why *why)
 {
-    bool is_refused = is_corruption(error) && mark_damaged(rocks, error) && !rocks->was_damaged;
-    enum err err = why_set(why, is_refused ? ERR_REOPEN : ERR_DISK_FAILED, "%s", error);
+    bool can_reopen = false;
+    if (is_corruption(error)) {
+        bool is_saved = mark_damaged(rocks, error);
+        can_reopen = is_saved && !rocks->was_damaged;
+    }
+
+    enum err err = why_set(why, can_reopen ? ERR_REOPEN : ERR_DISK_FAILED, "%s", error);
     rocksdb_free(error);
     return err;
 }
@@ -443,8 +456,13 @@ static void settle(struct rocks_iter *it)
     }
 }
 
-/* The moves before MOVE_NEXT are seeks. The last two are steps. */
 enum move { MOVE_SEEK, MOVE_SEEK_BEFORE, MOVE_FIRST, MOVE_LAST, MOVE_NEXT, MOVE_PREV };
+
+/* Returns whether a move goes to an adjacent row. All other moves are seeks. */
+static bool is_step(enum move move)
+{
+    return move == MOVE_NEXT || move == MOVE_PREV;
+}
 
 /* Makes one move of a RocksDB iterator. `at` is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
 static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *at)
@@ -471,7 +489,11 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
 static void time_move(struct rocks_iter *it, enum move move)
 {
     enum { TIMED_BYTES = 4096, ROW_BYTES = 128 };
-    it->untimed_bytes += move >= MOVE_NEXT && it->iter.valid ? it->iter.value.len + ROW_BYTES : TIMED_BYTES;
+    if (is_step(move) && it->iter.valid)
+        it->untimed_bytes += it->iter.value.len + ROW_BYTES;
+    else
+        it->untimed_bytes += TIMED_BYTES; /* a seek, or the end of the rows, is timed at once */
+
     if (it->untimed_bytes >= TIMED_BYTES) {
         it->untimed_bytes = 0;
         rocks_time_reads();
@@ -491,7 +513,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     }
 
     if (it->err == OK) {
-        struct sample sample = sample_begin(move < MOVE_NEXT);
+        struct sample sample = sample_begin(!is_step(move));
         engine_begin_read();
         move_rows(it->rows, move, at);
         sample_end(it->rocks, sample);
@@ -682,8 +704,9 @@ static bool rocks_has_damage(struct engine *engine)
 
 enum err rocks_check_damage(struct rocks *rocks, struct why *why)
 {
-    return rocks_has_damage(&rocks->engine) ? why_set(why, ERR_CORRUPT, "a table is damaged, so nothing is compacted")
-                                            : OK;
+    if (rocks_has_damage(&rocks->engine))
+        return why_set(why, ERR_CORRUPT, "a table is damaged, so nothing is compacted");
+    return OK;
 }
 
 /* Implements store_compact. The C API does not return the error of a compaction, so this function checks whether the
@@ -692,7 +715,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
 {
     struct rocks *rocks = rocks_of(engine);
     struct rocks_key start, end;
-    uint64_t before = rocks_background_errors(rocks);
+    uint64_t errors_before = rocks_background_errors(rocks);
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
         err = rocks_flush_if_space(rocks, why);
@@ -703,7 +726,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     err = rocks_compact_keys(rocks, rocks_column_family_of(family), bytes_of(start.data, start.len),
                              bytes_of(end.data, end.len), why);
 
-    if (rocks_background_errors(rocks) > before)
+    if (rocks_background_errors(rocks) > errors_before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;
 }
@@ -787,7 +810,9 @@ static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, stru
     struct rocks *rocks = rocks_of(engine);
     close_promise(rocks);
     enum err err = file_read(rocks->promise, max_bytes, ret, why);
-    return err == OK && !rocks->is_read_only ? file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why) : err;
+    if (err != OK || rocks->is_read_only)
+        return err;
+    return file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why);
 }
 
 static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset, struct why *why)

@@ -70,8 +70,9 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
 
     search->table_first = rocks_table_first_key(files, i);
     search->table_last = rocks_table_last_key(files, i);
-    if (bytes_compare(search->table_last, search->range->start) < 0 ||
-        bytes_compare(search->table_first, search->range->end) >= 0)
+    bool is_before = bytes_compare(search->table_last, search->range->start) < 0;
+    bool is_after = bytes_compare(search->table_first, search->range->end) >= 0;
+    if (is_before || is_after)
         return OK;
 
     char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
@@ -84,7 +85,7 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
  * are listed again, and the new ones are read. It is an error if the same table is missing twice in a row. */
 static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
 {
-    struct map *read = map_new();
+    struct map *read = map_new(); /* the numbers of the tables that were searched */
     uint64_t missing = 0, missing_before;
     enum err err;
 

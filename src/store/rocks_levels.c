@@ -13,6 +13,7 @@
  *
  * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
  * the column family `default`; the delete log always has a small base level. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "store/rocks.h"
@@ -78,7 +79,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
         return;
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        (void)snprintf(digits[i], sizeof(digits[i]), "%llu", (unsigned long long)numbers[i]);
+        (void)snprintf(digits[i], sizeof(digits[i]), "%" PRIu64, numbers[i]);
         values[i] = digits[i];
     }
     if (rocks_set_options(rocks, ROCKS_DEFAULT, ARRAY_LEN(names), names, values))

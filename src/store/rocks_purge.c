@@ -74,10 +74,14 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
             continue;
         }
 
-        bool is_longer = bytes_compare(next.end, last->end) > 0;
+        /* The merged range keeps the first start and the later end. The other two keys are freed. */
         free((void *)next.start.data);
-        free((void *)(is_longer ? last->end : next.end).data);
-        last->end = is_longer ? next.end : last->end;
+        if (bytes_compare(next.end, last->end) > 0) {
+            free((void *)last->end.data);
+            last->end = next.end;
+        } else {
+            free((void *)next.end.data);
+        }
     }
     purge->ranges_count = count;
 }
@@ -195,8 +199,10 @@ static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf
             after = key;
     }
 
-    if (before.len > 0 || after.len > 0)
-        rocks_span_include(span, before.len > 0 ? before : after);
+    if (before.len > 0)
+        rocks_span_include(span, before);
+    else if (after.len > 0)
+        rocks_span_include(span, after);
     rocksdb_livefiles_destroy(files);
 }
 
@@ -283,7 +289,8 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
     for (uint64_t work_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
         struct store_purge_range *range = &purge->ranges[purge->clean_count];
         uint64_t bytes = rocks_bytes_between(rocks, rocks_column_family_of_range(range), range->start, range->end);
-        if (purge->takes_steps && work_bytes > 0 && work_bytes + bytes > step_bytes) {
+        bool is_step_full = work_bytes > 0 && work_bytes + bytes > step_bytes; /* a step takes at least one range */
+        if (purge->takes_steps && is_step_full) {
             *ret = CLEAN_PAUSED;
             return OK;
         }
@@ -291,7 +298,11 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         enum err err = clean_range(rocks, purge, range, ret, why);
         if (*ret == CLEAN_NOT_YET || *ret == CLEAN_TOO_OLD)
             return err;
-        work_bytes += *ret == CLEAN_BY_REWRITE ? MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX) : bytes / SEARCH_SPEEDUP;
+
+        if (*ret == CLEAN_BY_REWRITE)
+            work_bytes += MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX);
+        else
+            work_bytes += bytes / SEARCH_SPEEDUP;
     }
     return OK;
 }
@@ -321,9 +332,8 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
 static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     uint64_t seen = ++purge->unused_seen;
-
-    /* The test is true if `seen` is a power of two. */
-    return (seen & (seen - 1)) == 0 ? flush_anyway(rocks, why) : OK;
+    bool is_power_of_two = (seen & (seen - 1)) == 0;
+    return is_power_of_two ? flush_anyway(rocks, why) : OK;
 }
 
 /* Returns whether a reader uses tables that were replaced. Otherwise each column family has one live version. */
@@ -335,7 +345,7 @@ static bool has_old_reader(struct rocks *rocks)
 /* Does steps 2 to 4. Sets purge->is_rewritten if all ranges are clean. */
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
-    uint64_t errors = rocks_background_errors(rocks);
+    uint64_t errors_before = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
@@ -355,7 +365,9 @@ static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cle
     purge->is_rewritten = err == OK && is_clean;
 
     /* The C API does not return the error of a compaction. Only this counter shows it. */
-    return rocks_background_errors(rocks) == errors ? err : why_set(why, ERR_DISK_FAILED, "a compaction failed");
+    if (rocks_background_errors(rocks) != errors_before)
+        return why_set(why, ERR_DISK_FAILED, "a compaction failed");
+    return err;
 }
 
 /* Returns a map from the number of each live table to its name. The caller frees it, before `files`. */

@@ -60,7 +60,11 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
         unsigned level, files, mib;
         if (sscanf(line, "%u %u %u", &level, &files, &mib) != 3)
             continue; /* the heading */
-        bytes = (level == 0 ? 0 : bytes) + ((mib + UINT64_C(1)) << 20);
+        uint64_t level_bytes = (mib + UINT64_C(1)) << 20;
+        if (level == 0)
+            bytes = level_bytes;
+        else
+            bytes += level_bytes;
         if (level > 0 && files > 0)
             break;
     }
@@ -150,7 +154,8 @@ static void watch(void *arg)
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->lock);
     for (unsigned checks = 1; !space->must_end; checks++) {
-        if (space->is_watching && !space->has_stopped && !rocks_has_space(rocks, 0)) {
+        bool is_compacting = space->is_watching && !space->has_stopped;
+        if (is_compacting && !rocks_has_space(rocks, 0)) {
             space->has_stopped = true;
             rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
@@ -211,8 +216,9 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
 
 enum err rocks_flush_if_space(struct rocks *rocks, struct why *why)
 {
-    return rocks_has_space(rocks, rocks_flush_bytes(rocks)) ? rocks_flush(&rocks->engine, true, why)
-                                                            : rocks_no_space(why);
+    if (!rocks_has_space(rocks, rocks_flush_bytes(rocks)))
+        return rocks_no_space(why);
+    return rocks_flush(&rocks->engine, true, why);
 }
 
 /* ---- open and close --------------------------------------------------------------------------- */

@@ -58,9 +58,15 @@ bool rocks_avoids_files(struct rocks *rocks)
     return false;
 }
 
+/* Returns whether rocks_avoids_files has started the timer since this thread's last store_forbid_waiting. */
+static bool is_timer_running(void)
+{
+    return watch.section != 0 && watch.section == engine_no_wait_section();
+}
+
 void rocks_time_reads(void)
 {
-    if (watch.section == 0 || watch.section != engine_no_wait_section())
+    if (!is_timer_running())
         return;
 
     uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
@@ -77,7 +83,7 @@ void rocks_time_reads(void)
 
 bool rocks_begin_timed_read(void)
 {
-    if (watch.timed_reads == 0 || watch.section == 0 || watch.section != engine_no_wait_section())
+    if (watch.timed_reads == 0 || !is_timer_running())
         return false;
 
     watch.timed_reads--;

@@ -29,7 +29,7 @@ enum fragment_type { FRAGMENT_WHOLE = 1, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGME
 /* Orders file names for qsort by the numbers with which they begin. */
 static int compare_numbers(const void *a, const void *b)
 {
-    unsigned long long left = strtoull(*(char *const *)a, NULL, 10), right = strtoull(*(char *const *)b, NULL, 10);
+    uint64_t left = strtoull(*(char *const *)a, NULL, 10), right = strtoull(*(char *const *)b, NULL, 10);
     return (left > right) - (left < right);
 }
 
@@ -140,7 +140,9 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
     uint32_t checksum = reader_le32(&header);
     size_t len = reader_le16(&header);
     uint8_t type = reader_u8(&header);
-    if (header.failed || type < FRAGMENT_WHOLE || type > FRAGMENT_LAST || HEADER_BYTES + len > left_in_block)
+    bool is_known_type = type >= FRAGMENT_WHOLE && type <= FRAGMENT_LAST;
+    bool fits_block = HEADER_BYTES + len <= left_in_block;
+    if (header.failed || !is_known_type || !fits_block)
         return ERR_NOT_FOUND;
 
     uint8_t contents[BLOCK_BYTES];

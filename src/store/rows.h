@@ -85,13 +85,13 @@ struct row_deleted {
  * the order of the calls does not matter. */
 static inline void row_channel_note_deleted_range(struct row_channel *row, const struct row_deleted *deleted_range)
 {
-    struct range *longest = &row->longest_deleted;
-
-    /* `more` and `most` are the lengths of the new and of the longest range, each minus one. */
-    uint64_t more = deleted_range->end - deleted_range->start, most = longest->end - longest->start;
     if (deleted_range->start == 1)
         row->first_deleted_end = MAX(row->first_deleted_end, deleted_range->end);
-    if (longest->start == 0 || more > most || (more == most && deleted_range->start < longest->start))
+
+    struct range *longest = &row->longest_deleted;
+    uint64_t span = deleted_range->end - deleted_range->start, longest_span = longest->end - longest->start;
+    bool wins_tie = span == longest_span && deleted_range->start < longest->start;
+    if (longest->start == 0 || span > longest_span || wins_tie)
         *longest = (struct range){deleted_range->start, deleted_range->end};
 }
 

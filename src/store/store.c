@@ -8,6 +8,7 @@
 #include "store/store.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -42,8 +43,7 @@ static enum err check_options(const struct store_options *options, struct why *w
     if (len == 0 || len > 64)
         return why_set(why, ERR_BAD_CONFIG, "cluster id of %zu bytes is not within 1 and 64", len);
     if (options->node_id == 0 || options->node_id > UINT16_MAX)
-        return why_set(why, ERR_BAD_CONFIG, "node id %llu is not within 1 and 65535",
-                       (unsigned long long)options->node_id);
+        return why_set(why, ERR_BAD_CONFIG, "node id %" PRIu64 " is not within 1 and 65535", options->node_id);
     if (options->slot_count == 0 || options->slot_count > SLOTS_MAX)
         return why_set(why, ERR_BAD_CONFIG, "slot count %u is not within 1 and %d", options->slot_count, SLOTS_MAX);
 
@@ -58,7 +58,7 @@ static enum err read_row(struct store *store, enum store_family family, const st
 
 /* Sets `why` for a failed read of a row that store_open needs, and returns the error to report. A wrong checksum
  * becomes ERR_LOG_TOO_SHORT, because the database cannot be trusted. */
-static enum err damaged(struct why *why, enum err err, const char *what)
+static enum err read_failure(struct why *why, enum err err, const char *what)
 {
     if (err == ERR_CORRUPT)
         return why_set(why, ERR_LOG_TOO_SHORT, "%s is damaged; " STORE_RESYNC, what);
@@ -70,6 +70,16 @@ static enum err damaged(struct why *why, enum err err, const char *what)
     return why_set(why, err, "%s cannot be read", what);
 }
 
+/* Decodes the row of the identity into *ret, and explains an error. */
+static enum err decode_identity(struct bytes key, struct bytes value, struct store_identity *ret, struct why *why)
+{
+    enum err err = record_identity_decode(key, value, ret);
+    if (err == ERR_WRONG_FORMAT)
+        return why_set(why, err, "the data has format %u, this version knows %d: run the version that wrote it",
+                       ret->format, STORE_FORMAT);
+    return err == OK ? OK : read_failure(why, err, "the identity of this data");
+}
+
 /* Reads store->identity. Returns ERR_NOT_FOUND if the database has no identity. */
 static enum err read_identity(struct store *store, struct why *why)
 {
@@ -78,19 +88,10 @@ static enum err read_identity(struct store *store, struct why *why)
     key_identity(&key);
 
     enum err err = read_row(store, STORE_DEFAULT, &key, &raw);
-    if (err == OK) {
-        err = record_identity_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
-        if (err == ERR_WRONG_FORMAT)
-            (void)why_set(why, err,
-                          "the data has format %u, this version knows %d: run the version that "
-                          "wrote it",
-                          store->identity.format, STORE_FORMAT);
-        else if (err != OK)
-            (void)damaged(why, err, "the identity of this data");
-        err = err == ERR_CORRUPT ? ERR_LOG_TOO_SHORT : err;
-    } else if (err != ERR_NOT_FOUND) {
-        err = damaged(why, err, "the identity of this data");
-    }
+    if (err == OK)
+        err = decode_identity(key_bytes(&key), buf_bytes(&raw), &store->identity, why);
+    else if (err != ERR_NOT_FOUND)
+        err = read_failure(why, err, "the identity of this data");
 
     buf_done(&raw);
     return err;
@@ -131,7 +132,7 @@ static enum err read_boot(struct store *store, struct why *why)
 
     if (err == ERR_NOT_FOUND) /* the start counter is written with the identity, so it must exist */
         err = ERR_CORRUPT;
-    return err == OK ? OK : damaged(why, err, "the boot number");
+    return err == OK ? OK : read_failure(why, err, "the boot number");
 }
 
 /* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
@@ -220,15 +221,13 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_log_last(store, slot, &last_index, &last_term);
     if (err != OK)
-        return damaged(why, err, "the Raft log");
+        return read_failure(why, err, "the Raft log");
 
     if (is_behind(&promised, &state, last_index, last_term))
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       "slot %u: term %llu, log end (%llu, %llu); promised: term %llu, (%llu, "
-                       "%llu). Writes were lost; " STORE_RESYNC,
-                       slot, (unsigned long long)state.term, (unsigned long long)last_index,
-                       (unsigned long long)last_term, (unsigned long long)promised.term,
-                       (unsigned long long)promised.last_index, (unsigned long long)promised.last_term);
+                       "slot %u: term %" PRIu64 ", log end (%" PRIu64 ", %" PRIu64 "); promised: term %" PRIu64
+                       ", (%" PRIu64 ", %" PRIu64 "). Writes were lost; " STORE_RESYNC,
+                       slot, state.term, last_index, last_term, promised.term, promised.last_index, promised.last_term);
     return OK;
 }
 
@@ -254,7 +253,6 @@ static enum err find_behind(struct store *store, bool *ret, struct why *why)
  * removed the last second of writes to the promise file. */
 static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
 {
-    struct raftlog_places places = {0};
     *ret = store->promise == NULL || store->log == NULL;
     if (*ret)
         return OK;
@@ -262,17 +260,22 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
     /* No write to the promise file is lost if the machine has not restarted since, or if the node has stopped
      * cleanly. */
     struct promise_cover cover = promise_get_cover(store->promise);
-    if ((boot_id != 0 && cover.boot_id == boot_id) || cover.place == UINT64_MAX)
+    bool is_same_boot = boot_id != 0 && cover.boot_id == boot_id;
+    bool has_stopped_cleanly = cover.place == UINT64_MAX;
+    if (is_same_boot || has_stopped_cleanly)
         return OK;
 
     /* After a power cut, the file may lack the promises for the part of the log that follows cover.place. So it
      * cannot show a loss in that part. */
+    struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
     *ret = places.damaged_to > cover.place || places.end < cover.place;
+    if (*ret)
+        return OK;
 
     /* A log that is behind its promises may have lost more than they show. If it was behind at the last start too,
      * that is no new loss. */
-    return *ret || cover.was_behind ? OK : find_behind(store, ret, why);
+    return cover.was_behind ? OK : find_behind(store, ret, why);
 }
 
 enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
@@ -301,21 +304,38 @@ enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Sets STORE_SLOT_SUSPECT in all slots, durably. A slot gets STORE_SUSPECT_ALL if the promise file is missing, or
- * was missing at an earlier start. */
+/* Returns whether the promise file is missing, or the slot is still marked because it was missing at an earlier start.
+ * If that mark cannot be read, it assumes the worst. */
+static bool has_lost_all_promises(struct store *store, uint32_t slot)
+{
+    if (store->promise == NULL)
+        return true;
+
+    bool was_lost = false;
+    enum err err = store_get_promises_lost(store, slot, &was_lost);
+    return err != OK || was_lost;
+}
+
+/* Sets STORE_SLOT_SUSPECT in all slots, durably. */
 static enum err write_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
     for (uint32_t slot = 0; slot < store->identity.slot_count; slot++) {
-        bool was_lost = false;
-        bool is_lost = store->promise == NULL || store_get_promises_lost(store, slot, &was_lost) != OK || was_lost;
-        uint8_t mark = is_lost ? STORE_SUSPECT_ALL : STORE_SUSPECT_END;
+        uint8_t mark = has_lost_all_promises(store, slot) ? STORE_SUSPECT_ALL : STORE_SUSPECT_END;
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, bytes_of(&mark, 1));
     }
 
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     return err;
+}
+
+/* Returns whether an entry comes after the promised log position: by its term, then by its index, as in Raft. */
+static bool is_after_promise(const struct raftlog_entry *entry, const struct promise_row *promised)
+{
+    if (entry->term != promised->last_term)
+        return entry->term > promised->last_term;
+    return entry->index > promised->last_index;
 }
 
 /* Raises the slot's promise to the term, vote and last entry in its log, even if that entry follows a lost one. */
@@ -329,16 +349,16 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     promise_get(store->promise, slot, &row);
     raftlog_get_state(store->log, slot, &state);
 
-    if (state.term > row.term || (state.term == row.term && row.vote == 0)) {
+    bool may_add_vote = state.term == row.term && row.vote == 0;
+    if (state.term > row.term || may_add_vote) {
         row.term = state.term;
         row.vote = state.vote;
     }
 
-    /* Logs are compared as in Raft: by the term of the last entry, then by its index. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
-    if (err == OK && (last.term > row.last_term || (last.term == row.last_term && last.index > row.last_index))) {
+    if (err == OK && is_after_promise(&last, &row)) {
         row.last_term = last.term;
         row.last_index = last.index;
     }
@@ -364,7 +384,7 @@ static enum err cover_log(struct store *store, const struct store_options *optio
 
     /* The cover may claim only promises that are durable, so it is written after their sync. */
     raftlog_get_places(store->log, &places);
-    struct promise_cover cover = {options->boot_id, places.synced, false};
+    struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
     if (options->accept_short_log)
         err = find_behind(store, &cover.was_behind, why);
     if (err == OK)
@@ -377,7 +397,7 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     struct raftlog_places places;
     struct promise_cover cover = promise_get_cover(store->promise);
     raftlog_get_places(store->log, &places);
-    uint64_t place = is_last ? UINT64_MAX : places.synced;
+    uint64_t place = is_last ? UINT64_MAX : places.synced; /* UINT64_MAX: the file covers the whole log */
 
     enum err err = promise_sync(store->promise, why);
     if (err != OK || place == cover.place)
@@ -402,8 +422,8 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     uint64_t last = *ret_last, synced = promise_get_synced_batch(promise);
     if (last < synced)
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL "it ends at batch %llu, but %llu was synced; " STORE_RESYNC,
-                       (unsigned long long)last, (unsigned long long)synced);
+                       STORE_LOST_WAL "it ends at batch %" PRIu64 ", but %" PRIu64 " was synced; " STORE_RESYNC, last,
+                       synced);
     return OK;
 }
 
@@ -497,7 +517,7 @@ static enum err load_applied(struct store *store, struct why *why)
     store->applied = alloc_array(slots, sizeof(*store->applied));
     for (uint32_t slot = 0; err == OK && slot < slots; slot++)
         err = store_get_applied(store, NULL, slot, &store->applied[slot]);
-    return err == OK ? OK : damaged(why, err, "an applied position");
+    return err == OK ? OK : read_failure(why, err, "an applied position");
 }
 
 /* Returns whether the family STORE_DEFAULT has a row, or cannot be read. */
@@ -538,7 +558,7 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
 }
 
 /* Creates the identity of a database that is new or was not completely created. */
-static enum err make(struct store *store, const struct store_options *options, struct why *why)
+static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
@@ -570,7 +590,7 @@ static enum err open_identity(struct store *store, struct store_options *options
     struct engine *engine = store->engine;
     enum err err = read_identity(store, why);
     if (err == ERR_NOT_FOUND)
-        return make(store, options, why);
+        return create_identity(store, options, why);
 
     if (err == OK)
         err = check_identity(&store->identity, options, why);
@@ -601,22 +621,50 @@ static enum err open_engine(struct engine *engine, const struct store_options *o
     return engine->ops->open(engine, options, !is_there, why);
 }
 
+/* Does the writes of a start, after all checks have passed. */
+static enum err record_start(struct store *store, const struct store_options *options, struct why *why)
+{
+    enum err err = OK;
+    if (options->accept_short_log && store->is_suspect)
+        err = write_suspect(store, why);
+
+    /* Replace a missing promise file only after the slots are marked. Otherwise a crash could leave an empty file, and
+     * no sign of the loss. */
+    if (err == OK && store->promise == NULL) {
+        err = promise_create(store->engine, &store->identity, why);
+        if (err == OK)
+            err = promise_open(store->engine, &store->identity, &store->promise, why);
+    }
+
+    /* The checks have passed, so no repair needs the files that are not part of the Raft log. */
+    if (err == OK)
+        err = raftlog_sweep(store->log, why);
+    if (err != OK)
+        return err;
+
+    FAILPOINT("store.boot");
+    err = write_boot(store, options->start_nonce, why);
+    FAILPOINT("store.booted");
+    return err == OK ? cover_log(store, options, why) : err;
+}
+
 /* Does the steps of store_open_on, up to the first that fails. The caller closes the store after an error. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    struct store_options copy = *given, *options = &copy;
+    struct store_options copy = *given, *options = &copy; /* open_identity may change an option */
     enum err err = check_options(options, why);
     if (err == OK)
         err = open_engine(store->engine, options, why);
     if (err == OK)
         err = open_identity(store, options, why);
 
-    /* A tool that only reads can treat a damaged promise file as missing. */
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
+        /* A tool that only reads can treat a damaged promise file as missing. */
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
             err = OK;
     }
+
     /* A restore may still read a store that has lost batches, because it verifies each slot with its digest. */
     if (err == OK && !options->read_only)
         err = check_batches(store->engine, store->promise, &(uint64_t){0}, why);
@@ -626,33 +674,16 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = store_open_log(store, options, why);
 
-    if (err == OK && !options->read_only && !options->accept_short_log)
+    /* Find out whether the Raft log has lost something that this node has acknowledged. */
+    bool refuses_short_log = !options->read_only && !options->accept_short_log;
+    if (err == OK && refuses_short_log)
         err = check_promises(store, why);
     if (err == OK && !store->identity.created)
         err = find_suspect(store, options->boot_id, &store->is_suspect, why);
-    if (err == OK && !options->read_only && options->accept_short_log && store->is_suspect)
-        err = write_suspect(store, why);
 
-    /* Replace a missing promise file only after the slots are marked. Otherwise a crash could leave an empty file,
-     * and no sign of the loss. */
-    if (err == OK && !options->read_only && store->promise == NULL) {
-        err = promise_create(store->engine, &store->identity, why);
-        if (err == OK)
-            err = promise_open(store->engine, &store->identity, &store->promise, why);
-    }
-
-    /* The checks have passed, so no repair needs the files that are not part of the Raft log. */
-    if (err == OK && !options->read_only)
-        err = raftlog_sweep(store->log, why);
-    if (err == OK && !options->read_only) {
-        FAILPOINT("store.boot");
-        err = write_boot(store, options->start_nonce, why);
-        FAILPOINT("store.booted");
-    }
-
-    if (err == OK && !options->read_only)
-        err = cover_log(store, options, why);
-    return err;
+    if (err != OK || options->read_only)
+        return err;
+    return record_start(store, options, why);
 }
 
 enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why)
@@ -775,36 +806,35 @@ uint64_t store_family_bytes(struct store *store, enum store_family family)
     return store->engine->ops->family_bytes(store->engine, family);
 }
 
+/* Returns the error to report for a compaction or a purge that has ended with `err`. If a background error has made it
+ * fail, store_poll has the text and the exact code. */
+static enum err with_background_cause(struct store *store, enum err err, struct why *why)
+{
+    if (err != ERR_DISK_FAILED)
+        return err;
+    enum err cause = store_poll(store, why);
+    return cause != OK ? cause : err;
+}
+
 enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short, struct why *why)
 {
     enum err err = OK;
     if (!atomic_load(&store->is_compacting_over))
         err = store->engine->ops->compact(store->engine, family, why);
-
-    /* If a background error is the cause, store_poll has its text and its exact code. */
-    if (err == ERR_DISK_FAILED) {
-        enum err cause = store_poll(store, why);
-        err = cause != OK ? cause : err;
-    }
-
+    err = with_background_cause(store, err, why);
     *ret_is_cut_short = atomic_load(&store->is_compacting_over);
     return err;
 }
 
 enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
+    /* After store_stop_compacting, nothing is done, and the purge must not look complete. */
     *ret_kept = "compaction";
     if (atomic_load(&store->is_compacting_over))
         return OK;
 
     enum err err = store->engine->ops->purge(store->engine, purge, ret_kept, why);
-
-    /* If a background error is the cause, store_poll has its text and its exact code. */
-    if (err == ERR_DISK_FAILED) {
-        enum err cause = store_poll(store, why);
-        err = cause != OK ? cause : err;
-    }
-    return err;
+    return with_background_cause(store, err, why);
 }
 
 void store_stop_compacting(struct store *store)
@@ -854,6 +884,6 @@ enum err store_poll(struct store *store, struct why *why)
     if (err != OK)
         return err;
 
-    return why_set(why, ERR_DISK_FAILED, "the database reports %llu errors in the background",
-                   (unsigned long long)stats.background_errors);
+    return why_set(why, ERR_DISK_FAILED, "the database reports %" PRIu64 " errors in the background",
+                   stats.background_errors);
 }

@@ -37,8 +37,7 @@ void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_remove_range(batch, STORE_INDEXES, &start, &end);
 }
 
-/* Decodes a row of the index. The time of expiry is a timestamp plus the ttl, so it cannot be less than the ttl. */
-static enum err decode(struct bytes key, struct bytes value, struct row_ttl *ret)
+static enum err decode_ttl(struct bytes key, struct bytes value, struct row_ttl *ret)
 {
     struct reader reader;
     enum err err = record_open(STORE_INDEXES, key, value, &reader);
@@ -46,8 +45,11 @@ static enum err decode(struct bytes key, struct bytes value, struct row_ttl *ret
         return err;
 
     ret->ttl_s = reader_le32(&reader);
-    bool is_valid = reader_is_done(&reader) && key_ttl_parse(key, &ret->expires_ms, &ret->seq) && ret->seq > 0 &&
-                    ret->expires_ms / 1000 >= ret->ttl_s;
+    if (!reader_is_done(&reader) || !key_ttl_parse(key, &ret->expires_ms, &ret->seq))
+        return ERR_CORRUPT;
+
+    /* The time of expiry is a timestamp plus the ttl, so it cannot be less than the ttl. */
+    bool is_valid = ret->seq > 0 && ret->expires_ms / 1000 >= ret->ttl_s;
     return is_valid ? OK : ERR_CORRUPT;
 }
 
@@ -63,9 +65,12 @@ static enum err visit_range(struct store *store, const struct store_snapshot *sn
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct row_ttl row;
-        enum err decoded = decode(iter->key, iter->value, &row);
-        err = decoded == OK ? err : decoded;
-        if (decoded == OK ? !visit(arg, &row) : decoded != ERR_CORRUPT)
+        enum err decoded = decode_ttl(iter->key, iter->value, &row);
+        if (decoded != OK)
+            err = decoded;
+        if (decoded == ERR_CORRUPT)
+            continue;
+        if (decoded != OK || !visit(arg, &row))
             break;
     }
 
@@ -92,9 +97,12 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     struct store_key start, end;
 
     /* Start after all rows of the channel `after`, and end with the slot's index. */
-    key_ttls(&start, slot, after.id.len > 0 ? &after : NULL);
-    if (after.id.len > 0)
+    if (after.id.len > 0) {
+        key_ttls(&start, slot, &after);
         key_end_of_prefix(&start);
+    } else {
+        key_ttls(&start, slot, NULL);
+    }
     key_ttls(&end, slot, NULL);
     key_end_of_prefix(&end);
 
