@@ -61,8 +61,9 @@ enum err snapshot_check_level(const struct snapshot_head *head, uint32_t feature
 /* Returns the offset after the first FRAME_MARK at or after `from`, or 0 if there is none. */
 static size_t end_of_mark(struct bytes bytes, size_t from)
 {
-    const uint8_t *found =
-        from >= bytes.len ? NULL : memmem(bytes.data + from, bytes.len - from, FRAME_MARK, MARK_BYTES);
+    if (from >= bytes.len)
+        return 0;
+    const uint8_t *found = memmem(bytes.data + from, bytes.len - from, FRAME_MARK, MARK_BYTES);
     return found == NULL ? 0 : (size_t)(found - bytes.data) + MARK_BYTES;
 }
 
@@ -253,6 +254,13 @@ static enum err refuse(const struct snapshot_reader *reader, enum err err, const
                    reader->state.slots_done, what);
 }
 
+/* Returns whether two heads agree in the cluster and in the kind of backup, as all slots of a file must. */
+static bool is_same_backup(const struct snapshot_head *a, const struct snapshot_head *b)
+{
+    return a->is_differential == b->is_differential && a->slot_count == b->slot_count &&
+           cluster_identity_is_same(&a->cluster, &b->cluster);
+}
+
 /* Checks that a BEGIN frame is for the expected slot and the same cluster, and starts that slot. */
 static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, struct why *why)
 {
@@ -266,13 +274,12 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
         return refuse(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
 
     /* Slots come in order. A slot that has not ended may begin again, and only a search after damage may skip slots. */
-    if (head.slot < state->slots_done || (head.slot > state->slots_done && !reader->is_skipping))
+    bool is_in_order = reader->is_skipping ? head.slot >= state->slots_done : head.slot == state->slots_done;
+    if (!is_in_order)
         return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
                        state->slots_done);
 
-    if (!is_first &&
-        (head.is_differential != state->head.is_differential || head.slot_count != state->head.slot_count ||
-         !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
+    if (!is_first && !is_same_backup(&head, &state->head))
         return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
 
     state->head = head;
@@ -309,7 +316,8 @@ static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struc
         return why_set(why, ERR_CORRUPT, "the node could not send slot %u: %.*s", reader->state.slots_done,
                        (int)body.len, (const char *)body.data);
 
-    if (!reader->is_in_slot || (kind != SNAPSHOT_ROWS && kind != SNAPSHOT_END))
+    bool continues_slot = kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END;
+    if (!reader->is_in_slot || !continues_slot)
         return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
     return kind == SNAPSHOT_END ? accept_end(reader, body, ret_counts, why) : OK;
 }
@@ -330,9 +338,11 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
     if (snapshot_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
-    if (memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) != 0)
-        return reader->state.bytes == 0 ? why_set(why, ERR_BAD_FORMAT, "this is not a backup")
-                                        : refuse(reader, ERR_CORRUPT, "no frame begins here", why);
+    bool has_magic = memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) == 0;
+    if (!has_magic && reader->state.bytes == 0)
+        return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
+    if (!has_magic)
+        return refuse(reader, ERR_CORRUPT, "no frame begins here", why);
 
     /* Take the frame apart. If the input does not have all of it yet, the caller must supply more. */
     struct reader in = reader_of(bytes_of(start, left));
@@ -391,18 +401,19 @@ static enum err read_input(struct snapshot_reader *reader, int fd, bool *ret_is_
 
 enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_frame *ret, struct why *why)
 {
-    enum err err;
     bool is_end = false;
+    for (;;) {
+        enum err err = snapshot_next(reader, ret, why);
+        if (err != OK || ret->kind != SNAPSHOT_NO_FRAME)
+            return err;
 
-    /* Read until the input has a whole frame. */
-    while ((err = snapshot_next(reader, ret, why)) == OK && ret->kind == SNAPSHOT_NO_FRAME) {
+        /* The input has no whole frame yet. */
         if (is_end)
             return snapshot_is_complete(reader) ? OK : refuse_cut(reader, why);
         err = read_input(reader, fd, &is_end, why);
         if (err != OK)
-            break;
+            return err;
     }
-    return err;
 }
 
 /* Follows the headers of the ROWS frames from *offset on. If an END frame follows them, sets *offset to its start and
@@ -418,8 +429,12 @@ static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
         uint8_t kind = reader_u8(&in);
         uint32_t body_len = reader_le32(&in);
 
-        if (!has_mark || kind != SNAPSHOT_ROWS || body_len > BODY_MAX_BYTES)
-            return has_mark && kind == SNAPSHOT_END;
+        if (!has_mark)
+            return false;
+        if (kind == SNAPSHOT_END)
+            return true;
+        if (kind != SNAPSHOT_ROWS || body_len > BODY_MAX_BYTES)
+            return false;
         *offset += HEADER_BYTES + (off_t)body_len + CHECKSUM_BYTES;
     }
     return false;
@@ -432,10 +447,16 @@ void snapshot_skip_rows(struct snapshot_reader *reader, int fd)
     if (read_to < 0)
         return;
 
-    /* A jump saves nothing if the input has the whole slot already. */
+    /* The file is ahead of the reader by the input that is not accepted yet. */
     off_t start = read_to - (off_t)(reader->input.len - reader->accepted), end = start;
     uint64_t checksum = 0;
-    if (!find_end_frame(fd, &end, &checksum) || end < read_to || lseek(fd, end, SEEK_SET) != end)
+    if (!find_end_frame(fd, &end, &checksum))
+        return;
+
+    /* A jump saves nothing if the input has the whole slot already. */
+    if (end < read_to)
+        return;
+    if (lseek(fd, end, SEEK_SET) != end)
         return;
 
     snapshot_discard(reader);
@@ -450,7 +471,11 @@ static bool accept_if_begin(struct snapshot_reader *reader)
     struct reader in = reader_of(bytes_of(reader->input.data + reader->accepted, reader->input.len - reader->accepted));
     struct snapshot_frame frame;
     bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
-    if (!has_mark || reader_u8(&in) != SNAPSHOT_BEGIN || reader_le32(&in) > BEGIN_MAX_BYTES)
+    if (!has_mark)
+        return false;
+    uint8_t kind = reader_u8(&in);
+    uint32_t body_len = reader_le32(&in);
+    if (kind != SNAPSHOT_BEGIN || body_len > BEGIN_MAX_BYTES)
         return false;
 
     reader->is_skipping = true;
@@ -507,8 +532,12 @@ enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_fra
     /* Zstandard reports an error as a huge size, so the limit refuses that too. */
     unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len);
     buf_clear(&reader->rows);
-    if (len > SNAPSHOT_ROWS_MAX_BYTES ||
-        ZSTD_decompressDCtx(reader->zstd, buf_extend(&reader->rows, len), len, body.data, body.len) != len)
+    bool is_decompressed = false;
+    if (len <= SNAPSHOT_ROWS_MAX_BYTES) {
+        uint8_t *rows = buf_extend(&reader->rows, len);
+        is_decompressed = ZSTD_decompressDCtx(reader->zstd, rows, len, body.data, body.len) == len;
+    }
+    if (!is_decompressed)
         return refuse(reader, ERR_CORRUPT, "rows cannot be decompressed", why);
 
     *ret = buf_bytes(&reader->rows);
