@@ -43,11 +43,13 @@ static enum err check_readable(const char *path, struct why *why)
     struct stat status;
     if (stat(path, &status) != 0)
         return errno == ENOENT ? OK : system_error("read", path, why);
-    if (faccessat(AT_FDCWD, path, S_ISDIR(status.st_mode) ? R_OK | X_OK : R_OK, AT_EACCESS) != 0)
+    bool is_dir = S_ISDIR(status.st_mode);
+    int access_mode = is_dir ? R_OK | X_OK : R_OK;
+    if (faccessat(AT_FDCWD, path, access_mode, AT_EACCESS) != 0)
         return system_error("read", path, why);
 
     struct file_names names = {0};
-    enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
+    enum err err = is_dir ? file_list(path, &names, why) : OK;
     for (size_t i = 0; err == OK && i < names.count; i++) {
         char *inner = path_in(path, names.items[i]);
         if (faccessat(AT_FDCWD, inner, R_OK, AT_EACCESS) != 0)
@@ -65,10 +67,12 @@ static enum err check_unused(const char *dir, struct why *why)
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     char *path = path_in(dir, "db/LOCK");
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool is_used = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-
-    if (fd >= 0)
+    bool is_used = false;
+    if (fd >= 0) {
+        /* F_GETLK takes no lock. It changes the type to F_UNLCK if no other process holds one. */
+        is_used = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
         (void)close(fd);
+    }
     free(path);
     return is_used ? why_set(why, ERR_LOCKED, "a node is using '%s': stop it first", dir) : OK;
 }
@@ -161,9 +165,12 @@ static enum err check_usable(int fd, struct why *why)
     struct snapshot_reader *reader = snapshot_reader_new();
     struct snapshot_frame frame;
     enum err err = snapshot_read(reader, fd, &frame, why);
-    if (is_damage(err) && snapshot_skip_damage(reader, fd, NULL) == OK &&
-        snapshot_reader_state(reader)->head.slot_count > 0)
-        err = OK;
+    if (is_damage(err)) {
+        enum err skipped = snapshot_skip_damage(reader, fd, NULL);
+        bool has_later_slot = snapshot_reader_state(reader)->head.slot_count > 0;
+        if (skipped == OK && has_later_slot)
+            err = OK;
+    }
     snapshot_reader_free(reader);
 
     if (err == OK && lseek(fd, 0, SEEK_SET) != 0)
@@ -178,10 +185,12 @@ static bool has_file(const struct restore_sources *sources, int fd)
     if (fstat(fd, &file) != 0)
         return false;
 
-    for (const struct restore_source *source = sources->items; source < sources->items + sources->count; source++)
-        if (source->fd >= 0 && fstat(source->fd, &other) == 0 && other.st_dev == file.st_dev &&
-            other.st_ino == file.st_ino)
+    for (const struct restore_source *source = sources->items; source < sources->items + sources->count; source++) {
+        if (source->fd < 0 || fstat(source->fd, &other) != 0)
+            continue;
+        if (other.st_dev == file.st_dev && other.st_ino == file.st_ino)
             return true;
+    }
     return false;
 }
 
@@ -219,10 +228,13 @@ static enum err add_backups(struct restore_sources *sources, const char *dir, co
     for (size_t i = names->count; err == OK && i-- > 0;) {
         const char *name = names->items[i];
         char *path = path_in(dir, name);
-        if (is_backup_name(name))
-            err = add_backup(sources, path, has_suffix(name, ".full") ? &has_full : &has_differential, why);
-        else if (!is_data_dir && name[0] != '.' && !has_suffix(name, ".manifest"))
+        bool is_expected = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
+        if (is_backup_name(name)) {
+            bool *has_later = has_suffix(name, ".full") ? &has_full : &has_differential;
+            err = add_backup(sources, path, has_later, why);
+        } else if (!is_expected) {
             warn_left_out(sources, path, "its name does not end in .full or .diff");
+        }
         free(path);
     }
     return err;
@@ -295,17 +307,28 @@ enum err restore_check_dir(const char *dir, struct why *why)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* Returns a path without its last part: "." for "name", and "/" for "/name". The caller frees the result. */
+static char *parent_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    if (slash == NULL)
+        return alloc_string(".");
+    if (slash == path)
+        return alloc_string("/");
+    return alloc_string_len(path, (size_t)(slash - path));
+}
+
 /* Finds the nearest existing directory of the path site->dir, and sets site->created and site->owner. */
 static enum err find_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);
-
-    /* Go up the path until a directory exists. The parent of "/name" is "/". */
-    while (stat(path, &site->owner) != 0 && errno == ENOENT && strcmp(path, ".") != 0) {
-        char *slash = strrchr(path, '/');
+    for (;;) {
+        bool is_missing = stat(path, &site->owner) != 0 && errno == ENOENT;
+        if (!is_missing || strcmp(path, ".") == 0)
+            break;
         free(site->created);
         site->created = path;
-        path = slash == NULL ? alloc_string(".") : alloc_string_len(path, MAX((size_t)(slash - path), (size_t)1));
+        path = parent_of(path);
     }
 
     enum err err = stat(path, &site->owner) == 0 ? OK : system_error("use", path, why);
@@ -438,6 +461,18 @@ static void remove_created(const struct site *site)
     free(path);
 }
 
+/* Opens and locks a directory, so that only one restore writes to it. Close *ret_fd unless it is -1, also after an
+ * error. If the file system has no locks, the directory is used without one. */
+static enum err lock_dir(const char *dir, int *ret_fd, struct why *why)
+{
+    *ret_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (*ret_fd < 0)
+        return system_error("open", dir, why);
+    if (flock(*ret_fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+        return why_set(why, ERR_LOCKED, "another restore is writing to '%s'", dir);
+    return OK;
+}
+
 enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
@@ -451,10 +486,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
 
     /* Lock the directory before it is checked. The check allows STORE_UNFINISHED, which a running restore may still
      * be using. */
-    if (err == OK && (fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-        err = system_error("open", dir, why);
-    if (err == OK && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
-        err = why_set(why, ERR_LOCKED, "another restore is writing to '%s'", dir);
+    if (err == OK)
+        err = lock_dir(dir, &fd, why);
     if (err == OK)
         err = restore_check_dir(dir, why);
     if (err == OK)

@@ -53,6 +53,14 @@ enum replica_condition {
     REPLICA_INSTALLING, /* an install has begun to change its rows, and did not finish */
 };
 
+/* Returns whether the node had entries after replica->last: in the stored log, or according to its promise file. */
+static bool has_lost_entries(struct store *store, const struct replica *replica)
+{
+    if (replica->last.index < store_log_end(store, replica->slot))
+        return true;
+    return store_promise(store) != NULL && store_check_promise(store, replica->slot, NULL) != OK;
+}
+
 /* Fills in the log positions of *replica. Leaves *ret unchanged if the replica is absent. */
 static enum err survey(struct store *store, struct replica *replica, struct store_value *value,
                        enum replica_condition *ret)
@@ -91,14 +99,13 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
         *ret = REPLICA_INSTALLING;
         return err;
     }
+
     /* The node has recorded that every write acknowledged before current.time_ms has an index up to
      * current.log_index. That time holds for this replica only if its log can be read that far. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
     if (usable_to >= current.log_index)
         replica->known_ms = current.time_ms;
-    /* Entries are lost if the readable log ends before the stored one, or before what the promise file records. */
-    replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
-                            (store_promise(store) != NULL && store_check_promise(store, slot, NULL) != OK);
+    replica->has_lost_log = has_lost_entries(store, replica);
 
     if (replica->last.index > 0)
         *ret = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
@@ -234,9 +241,10 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         const struct raftlog_entry *entry = store_iter_entry(iter);
-        err = entry->kind == RAFT_ENTRY_DATA
-                  ? msg_apply(msg, slot, entry->index, entry->term, entry->payload, NULL, why)
-                  : msg_apply_nothing(msg, slot, entry->index, entry->term, why);
+        if (entry->kind == RAFT_ENTRY_DATA)
+            err = msg_apply(msg, slot, entry->index, entry->term, entry->payload, NULL, why);
+        else
+            err = msg_apply_nothing(msg, slot, entry->index, entry->term, why);
     }
 
     enum err done = store_iter_done(iter);
@@ -269,16 +277,19 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
     assert(through <= replica->last.index);
 
     struct msg *own = msg_of(replica->source->store);
-    struct store *store = NULL;
     enum err err;
 
     /* The scratch store is needed only if there are entries to apply. */
     if (through == replica->applied.index) {
         err = pass_rows(own, replica->slot, through, take, arg, ret_counts, why);
-    } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
-        err = pass_applied(replica, own, through, store, take, arg, ret_counts, why);
-        enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
-        err = err == OK ? closed : err;
+    } else {
+        struct store *store = NULL;
+        err = scratch->open(scratch->arg, &store, why);
+        if (err == OK) {
+            err = pass_applied(replica, own, through, store, take, arg, ret_counts, why);
+            enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
+            err = err == OK ? closed : err;
+        }
     }
 
     msg_free(own);

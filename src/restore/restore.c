@@ -168,7 +168,11 @@ static enum err begin_sources(struct restore *restore, struct why *why)
     for (uint32_t i = 0; i < restore->options.sources_count; i++) {
         const struct restore_source *source = &restore->options.sources[i];
         struct why fault = {0};
-        enum err err = (source->store != NULL ? begin_directory : begin_file)(restore, source, &fault);
+        enum err err;
+        if (source->store != NULL)
+            err = begin_directory(restore, source, &fault);
+        else
+            err = begin_file(restore, source, &fault);
         if (err == OK)
             continue;
 
@@ -186,8 +190,11 @@ static enum err begin_sources(struct restore *restore, struct why *why)
 static int newest_first(const void *a, const void *b)
 {
     const struct replica *x = a, *y = b;
-    int order = pos_is_newer(y->last, x->last) - pos_is_newer(x->last, y->last);
-    return order != 0 ? order : (y->known_ms > x->known_ms) - (y->known_ms < x->known_ms);
+    if (pos_is_newer(x->last, y->last))
+        return -1;
+    if (pos_is_newer(y->last, x->last))
+        return 1;
+    return (y->known_ms > x->known_ms) - (y->known_ms < x->known_ms);
 }
 
 /* A callback for replica_read that drops the rows, which are read only to verify their digest. */
@@ -237,7 +244,8 @@ static enum err choose_replica(struct restore *restore, struct why *why)
                          "its disk has lost rows that its Raft log no longer has");
             note_damaged(restore, replica->unusable_end);
         }
-        count += replica->source != NULL;
+        if (replica->source != NULL)
+            count++;
     }
 
     /* Take the newest one whose rows can be read and match their digest. */
@@ -276,7 +284,9 @@ static void plan_slots(struct restore *restore)
     }
 
     /* The cluster has acknowledged nothing before it began, so the result is complete at least up to then. */
-    plan->known_ms = MAX(plan->cluster.began_ms, replicas_ms == UINT64_MAX ? 0 : replicas_ms);
+    plan->known_ms = plan->cluster.began_ms;
+    if (replicas_ms != UINT64_MAX)
+        plan->known_ms = MAX(plan->known_ms, replicas_ms);
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++)
         plan->known_ms = MAX(plan->known_ms, file->state->began_ms);
 }
@@ -347,6 +357,16 @@ static bool continues_check(uint64_t bytes_read, void *restore)
     return report_progress(restore, NULL) == OK;
 }
 
+/* Returns the error for a restored slot whose check has found a fault, or OK. */
+static enum err judge_check(uint32_t slot, const struct msg_check *found, struct why *why)
+{
+    if (found->is_consistent && hash128_is_equal(found->stored, found->recomputed))
+        return OK;
+
+    const char *fault = found->is_consistent ? "the rows do not match their digest" : found->inconsistency;
+    return why_set(why, ERR_CORRUPT, "the sources of slot %u do not fit together: %s", slot, fault);
+}
+
 /* Verifies the consistency and the digest of every restored slot. The sources' checksums show only that they are
  * undamaged, not that their rows fit together. */
 static enum err check_slots(struct restore *restore, struct store *store, struct why *why)
@@ -360,9 +380,8 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
         err = msg_recompute_paced(msg, restore->slot, NULL, continues_check, restore, &found, why);
         if (err == ERR_INTERRUPTED)
             why_set(why, err, "the restore was interrupted");
-        if (err == OK && (!found.is_consistent || !hash128_is_equal(found.stored, found.recomputed)))
-            err = why_set(why, ERR_CORRUPT, "the sources of slot %u do not fit together: %s", restore->slot,
-                          found.is_consistent ? "the rows do not match their digest" : found.inconsistency);
+        if (err == OK)
+            err = judge_check(restore->slot, &found, why);
     }
 
     msg_free(msg);

@@ -149,7 +149,9 @@ static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
  * fault: a failed write of the result, and a refused undo. */
 static enum err blame_unless_disk(const struct restore_source *source, enum err err, struct why *why)
 {
-    return err == ERR_DISK_FAILED || err == ERR_DISK_FULL || err == ERR_CONFLICT ? err : blame(source, err, why);
+    if (err == ERR_DISK_FAILED || err == ERR_DISK_FULL || err == ERR_CONFLICT)
+        return err;
+    return blame(source, err, why);
 }
 
 /* ---- a replica ------------------------------------------------------------------------------------- */
@@ -216,7 +218,10 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
         attempt->is_whole = frame.kind == SNAPSHOT_END;
         attempt->counts = frame.counts;
         bool takes_rows = frame.kind == SNAPSHOT_ROWS && is_wanted && !attempt->has_wrong_rows;
-        err = takes_rows ? take_rows(slot, file, &frame, attempt, why) : report_progress(slot->restore, why);
+        if (takes_rows)
+            err = take_rows(slot, file, &frame, attempt, why);
+        else
+            err = report_progress(slot->restore, why);
         if (err != OK)
             return err;
     }
@@ -247,31 +252,54 @@ static enum err end_attempt(struct slot_fill *slot, struct file *file, struct sl
  * between them. */
 static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 {
-    return slot->restore->options.undo == NULL && slot->intact.index > 0 &&
-           !pos_is_newer(version_of(file).pos, slot->intact) && file->state->head.since >= slot->intact_since;
+    if (slot->restore->options.undo != NULL || slot->intact.index == 0)
+        return false;
+    if (pos_is_newer(version_of(file).pos, slot->intact))
+        return false;
+
+    /* A file with a lower `since` reaches further back than the one in the merge. */
+    return file->state->head.since >= slot->intact_since;
+}
+
+/* Returns whether the merge is to get the rows of a file: they may supply messages, or must be compared with those of
+ * the deciding source. */
+static bool wants_rows(const struct slot_fill *slot, const struct file *file)
+{
+    bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
+    bool is_ahead = pos_is_newer(version_of(file).pos, slot->decided.pos);
+    return may_supply || slot->needs_comparison || is_ahead;
+}
+
+/* Reads the frames of one attempt: into the merge if is_wanted is set, and otherwise only to get past them. */
+static enum err read_attempt(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
+                             struct why *why)
+{
+    const struct snapshot_head *head = &file->state->head;
+    enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
+    if (err != OK)
+        return err;
+
+    /* A file that the operator has named is checked completely. Only in the files of a folder are rows skipped. */
+    if (is_wanted)
+        msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
+    else if (file->source->found_path != NULL)
+        snapshot_skip_rows(file->reader, file->source->fd);
+    return read_frames(slot, file, is_wanted, attempt, why);
 }
 
 /* Reads one attempt at the slot from a file, and leaves the file at its next BEGIN frame. */
 static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
 {
-    const struct snapshot_head *head = &file->state->head;
-    struct version version = version_of(file);
-    struct slot_attempt attempt = {0};
-    assert(head->slot == slot->slot);
-    uint64_t since = head->since; /* read_frames moves the head to the next slot */
+    assert(file->state->head.slot == slot->slot);
 
-    /* The merge gets the rows if they may supply messages, or if the file must be compared with the deciding source. */
-    bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
-    bool is_wanted = may_supply || slot->needs_comparison || pos_is_newer(version.pos, slot->decided.pos);
+    /* Reading moves the head to the next slot, so take what is needed of it first. */
+    struct version version = version_of(file);
+    uint64_t since = file->state->head.since;
+    bool is_wanted = wants_rows(slot, file);
     note_highest(slot, version.pos);
 
-    enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
-    if (err == OK && is_wanted)
-        msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
-    if (err == OK && !is_wanted && file->source->found_path != NULL)
-        snapshot_skip_rows(file->reader, file->source->fd);
-    if (err == OK)
-        err = read_frames(slot, file, is_wanted, &attempt, why);
+    struct slot_attempt attempt = {0};
+    enum err err = read_attempt(slot, file, is_wanted, &attempt, why);
     if (err != OK)
         return err;
 
@@ -293,9 +321,9 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
         slot->intact_since = since;
     }
 
-    bool has_counted = is_intact || (can_decide && !attempt.has_wrong_rows);
+    bool is_usable = is_intact || (can_decide && !attempt.has_wrong_rows);
     assert(is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
-    if (has_counted) {
+    if (is_usable) {
         slot->needs_comparison = false;
         note_source(slot, version);
         return OK;
@@ -372,11 +400,17 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     note_skipped_files(slot);
 
     /* The replica takes its place among the files by its log position. */
-    for (struct file *file; err == OK && (file = next_file(slot)) != NULL;)
-        if (slot->replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos))
+    while (err == OK) {
+        struct file *file = next_file(slot);
+        if (file == NULL)
+            break;
+
+        bool is_replica_next = slot->replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos);
+        if (is_replica_next)
             err = read_replica(slot, why);
         else
             err = blame_unless_disk(file->source, read_file(slot, file, why), why);
+    }
     if (err == OK && slot->replica != NULL)
         err = read_replica(slot, why);
     return err;
@@ -400,9 +434,10 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
 
     /* If a damaged source was newer than the one that has decided, the slot is listed with a time of its own. Only
      * the other slots count for the time of the report. */
+    bool was_newest_damaged = pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms;
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
-    } else if (pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms) {
+    } else if (was_newest_damaged) {
         if (report->outdated_count == report->outdated_capacity)
             report->outdated = arena_grow(&report->arena, report->outdated, report->outdated_count,
                                           &report->outdated_capacity, sizeof(*report->outdated));
