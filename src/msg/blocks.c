@@ -63,6 +63,7 @@ static bool is_blocked_in(const struct blocked_user *user, uint32_t slot)
     return user != NULL && (user->slots[slot / 8] >> slot % 8 & 1) != 0;
 }
 
+/* Adds a user who is not blocked in any slot yet. The caller must then set the bit of a slot. */
 static struct blocked_user *add_user(struct blocks *blocks, struct bytes name)
 {
     size_t bits_bytes = (blocks->slot_count + 7) / 8;
@@ -70,6 +71,7 @@ static struct blocked_user *add_user(struct blocks *blocks, struct bytes name)
     if (name.len > 0)
         memcpy(user->slots + bits_bytes, name.data, name.len);
     user->name = bytes_of(user->slots + bits_bytes, name.len);
+
     list_append(&blocks->users, &user->link);
     map_put(blocks->by_name, name, user);
     atomic_store(&blocks->is_empty, false);
@@ -81,9 +83,12 @@ static void unblock(struct blocks *blocks, struct blocked_user *user, uint32_t s
 {
     if (!is_blocked_in(user, slot))
         return;
+
     user->slots[slot / 8] &= (uint8_t)~(1u << slot % 8);
     if (--user->slots_count > 0)
         return;
+
+    /* This was the last slot that blocked the user. */
     list_remove(&user->link);
     free(map_remove(blocks->by_name, user->name));
     atomic_store(&blocks->is_empty, list_is_empty(&blocks->users));
@@ -119,8 +124,11 @@ void blocks_clear(struct blocks *blocks, uint32_t slot)
 bool blocks_has(struct blocks *blocks, uint32_t slot, struct bytes from_uid)
 {
     assert(slot < blocks->slot_count);
+
+    /* Every send comes here. While no one is blocked, it takes no lock. */
     if (blocks_is_empty(blocks))
         return false;
+
     lock(blocks);
     bool ret = is_blocked_in(map_find(blocks->by_name, from_uid), slot);
     unlock(blocks);

@@ -2,8 +2,8 @@
 /* Private header of src/msg: the users whose new messages are refused, in memory, because every send looks for its
  * sender here. A user takes about 100 bytes, the name, and one bit for each slot.
  *
- * It covers the slots that slot_open has loaded, as of the last applied entry. So it can be ahead of a snapshot, but only
- * by committed entries. Thread: the apply thread changes it, any thread reads. */
+ * It covers the slots that slot_open has loaded, as of the last applied entry. So it can be ahead of a snapshot, but
+ * only by committed entries. Thread: the apply thread changes it, any thread reads. */
 #ifndef MSG_BLOCKS_H
 #define MSG_BLOCKS_H
 

@@ -13,6 +13,7 @@ enum { STEPS_MAX = 8 }; /* beyond this many iterator steps, a seek is faster */
 
 struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, uint64_t to, bool descending)
 {
+    /* No deleted range ends after last_seq of the channel row. If the channel has none, search an empty interval. */
     to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
     struct store_iter *iter =
         store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
@@ -35,6 +36,7 @@ static struct found_message found_of(uint64_t seq, const struct row_message *row
     return (struct found_message){seq, row->message_id, row->timestamp_ms, row->totals};
 }
 
+/* Reads the message with exactly this seq. */
 static enum err get(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
 {
     struct row_message row;
@@ -53,6 +55,7 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
     enum err err = rows.row->deleted_count > 0 ? get(rows, first + 1, value, ret) : OK;
     if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
         return err == ERR_NOT_FOUND ? get(rows, first, value, ret) : err;
+
     struct store_iter *iter =
         store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first, MSG_SEQ_MAX, true);
     bool is_found = store_iter_next(iter);
@@ -65,6 +68,9 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
 enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
 {
     const struct row_channel *row = rows.row;
+
+    /* Above last_seq of the channel row nothing is deleted. So seq has a message there, or lies after the channel's
+     * last message. */
     enum err err = seq > row->last_seq && seq < MSG_SEQ_MAX ? get(rows, seq, value, ret) : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND && seq > row->last_seq) {
         err = rows_find_newest(rows, value, ret);
@@ -73,16 +79,22 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     }
     if (err != ERR_NOT_FOUND)
         return err;
+
+    /* The channel row has copies of the longest and of the first deleted range, so passing them needs no read. */
     seq = MIN(seq, row->last_seq);
     if (seq >= row->longest_deleted.start && seq <= row->longest_deleted.end && seq > 0)
         seq = row->longest_deleted.start - 1;
     if (seq <= row->first_deleted_end)
         return ERR_NOT_FOUND;
+
     err = get(rows, seq, value, ret);
     if (err == ERR_NOT_FOUND) /* most deleted ranges have one seq, and a point read is cheaper than finding the range */
         err = get(rows, seq - 1, value, ret);
     if (err != ERR_NOT_FOUND)
         return err;
+
+    /* seq is inside a longer deleted range. Deleted ranges never touch, so the seq before that range must have a
+     * message. */
     struct row_deleted deleted_range;
     err = rows_find_deleted_range(rows, seq, &deleted_range);
     if (err == OK)
@@ -101,8 +113,10 @@ void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, s
 
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq)
 {
+    /* A seek pays only for a long deleted range. The iterator steps over a short one by itself. */
     if (deleted_ranges_has(deleted_ranges, *seq) && deleted_ranges->at.end - *seq >= STEPS_MAX)
         store_iter_seek(messages, deleted_ranges->at.end + 1);
+
     if (!store_iter_next(messages))
         return false;
     *seq = store_iter_seq(messages) + 1;

@@ -39,6 +39,7 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
                                 .slots = arena_zero(arena, slot_count * sizeof(struct feed_slot))};
 }
 
+/* Writes the slots of a cursor, in the format that the top of this file describes. */
 static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 {
     uint64_t last = 0, skipped = 0;
@@ -48,6 +49,7 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
             skipped++;
             continue;
         }
+
         if (skipped > 0)
             buf_put_varint(buf, skipped << 1);
         uint64_t step = slot->index >= last ? (slot->index - last) << 1 : (last - slot->index) << 1 | 1;
@@ -55,26 +57,33 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
         last = slot->index;
         skipped = 0;
     }
+
     if (skipped > 0)
         buf_put_varint(buf, skipped << 1);
 }
 
+/* Reads what write_slots has written. Invalid input makes the codec fail. */
 static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 {
     uint64_t last = 0;
     for (uint64_t i = 0; i < cursor->slot_count && !codec->in.failed;) {
         uint64_t word = reader_varint(&codec->in);
+
+        /* An even value stands for a run of slots that are not included. */
         if ((word & 1) == 0) {
             codec_check(codec, word != 0 && word >> 1 <= cursor->slot_count - i);
             i += word >> 1;
             continue;
         }
+
+        /* An odd value is one slot. Its log index is relative to that of the previous included slot. */
         last = (word & 2) != 0 ? last - (word >> 2) : last + (word >> 2);
         codec_check(codec, last <= INDEX_MAX);
         cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true};
     }
 }
 
+/* Writes or reads the varints that come before the slots. */
 static void head_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->origin, UINT64_MAX);
@@ -86,6 +95,7 @@ void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
     codec_u8(codec, &scan->phase, FEED_NUMBERS);
     if (scan->phase == FEED_NO_SCAN)
         return;
+
     codec_bool(codec, &scan->repairs);
     codec_u32(codec, &scan->slot, SLOTS_MAX - 1);
     codec_u64(codec, &scan->target, INDEX_MAX);
@@ -99,15 +109,18 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     struct codec codec = codec_writer(buf);
     struct feed_cursor copy = *cursor;
     size_t start = buf->len;
+
     buf_put_u8(buf, VERSION);
     buf_put_le64(buf, cursor->cluster);
     buf_put_le64(buf, cursor->filter);
     head_fields(&codec, &copy);
     write_slots(buf, cursor);
     feed_scan_fields(&codec, &copy.scan);
+
     buf_put_le32(buf, crc32c(bytes_of(buf->data + start, buf->len - start)));
 }
 
+/* Whether the cursor's scan, if it has one, is in an included slot and does not lead back to an earlier log index. */
 static bool has_valid_scan(const struct feed_cursor *cursor)
 {
     const struct feed_scan *scan = &cursor->scan;
@@ -120,12 +133,15 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
 {
     if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] < VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
+
+    /* Check the CRC before the exact version, so that a damaged first byte is not reported as a newer version. */
     struct bytes body = bytes_of(encoded.data, encoded.len - CRC_BYTES);
     struct reader crc = reader_of(bytes_of(body.data + body.len, CRC_BYTES));
     if (reader_le32(&crc) != crc32c(body))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     if (encoded.data[0] != VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made by a newer version");
+
     struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
     struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
     cursor.filter = reader_le64(&codec.in);
@@ -133,11 +149,13 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     if (!codec.in.failed && cursor.slot_count != slot_count)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is of a cluster with %u slots; this one has %u",
                        cursor.slot_count, slot_count);
+
     cursor.slots = arena_zero(arena, slot_count * sizeof(*cursor.slots));
     read_slots(&codec, &cursor);
     feed_scan_fields(&codec, &cursor.scan);
     if (!codec_is_done(&codec) || cursor.cluster == 0 || !has_valid_scan(&cursor))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+
     *ret = cursor;
     return OK;
 }

@@ -84,9 +84,9 @@ struct msg_sink_info {
 /* Begins a session. Writes the open apply batch. Then adds the marker and the progress of the sink to batch, and for
  * FULL the removal of the whole state of the slot. The caller writes and syncs batch before it accepts the install.
  * Do not apply entries to the slot until the install is complete. A delta can replace an unfinished delta; FULL can
- * replace any install. On success the caller owns *ret. Errors: ERR_CONFLICT  the applied index is not between base
- * and target, an unfinished full install, or an
- *                       unfinished delta with a later target */
+ * replace any install. On success the caller owns *ret.
+ * Errors: ERR_CONFLICT  a delta is not possible: the applied index is not between base and target, or the slot has
+ * an unfinished full install, or an unfinished delta with a later target */
 MUST_USE enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
                                  struct msg_sink **ret, struct why *why);
 /* Continues an unfinished session after a restart. ERR_NOT_FOUND: the slot has none. */

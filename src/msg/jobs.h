@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes. Thread: any. */
+/* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes.
+ * Thread: any. */
 #ifndef MSG_JOBS_H
 #define MSG_JOBS_H
 
@@ -11,8 +12,9 @@
 MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
                                       struct arena *arena, struct msg_delete_job *ret, struct why *why);
 
-/* The slots share the names of a job's users, and each slot limits its own jobs (RUNNING_NAMES_MAX_BYTES). That bounds
- * the names in a node only while its slots run the same jobs. If they have drifted apart, this limit applies. */
+/* A limit on the user names of all running jobs in a node's memory. Each slot limits the names of its own jobs
+ * (RUNNING_NAMES_MAX_BYTES), and slots that run the same job share its names. That is enough only while all slots
+ * run the same jobs. If they have drifted apart, this limit applies. */
 enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
 /* Returns whether an encoded command begins a job of several users, while the names of the running jobs have reached
  * that limit. The answer differs between nodes, so a leader must ask before it proposes the command. */
@@ -42,9 +44,9 @@ struct msg_awaited {
     uint64_t index; /* 0: there is none */
     bool is_proven;
 };
-/* Finds the first entry whose certificate a client may still wait for, because its proof is missing or recent. Such an
- * entry is the last change of an ended job, or a delete or an edit with `erase`. Reads the delete records that lack an
- * older proof, so the caller must limit their number with max_index. Errors: those of the store */
+/* Finds the first entry for whose certificate of erasure a client may still wait, because its proof is missing or
+ * recent. Such an entry is the last change of an ended job, or a delete or an edit with `erase`. Reads the delete
+ * records that lack an older proof, so the caller must limit their number with max_index. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
 /* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
@@ -62,7 +64,7 @@ struct msg_unproven {
     uint64_t unerased; /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
     uint64_t job_ms;   /* since when the first job that has changed above proven.applied waits; 0: none */
 };
-/* Errors: those of the store */
+/* Fills *ret for one slot. Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

@@ -56,6 +56,8 @@ static void remove_name(struct recent_change *change)
 static void remove_oldest(struct recent *recent, struct change_ring *ring)
 {
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
+
+    /* The ring may have lost only a part of this entry's changes, but it can vouch only for later entries. */
     ring->after = oldest->index;
     remove_name(oldest);
 }
@@ -65,6 +67,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct change_ring));
     recent->slot_count = slot_count;
     recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_MIN);
+
     for (uint32_t i = 0; i < slot_count; i++) {
         int error = pthread_mutex_init(&recent->rings[i].lock, NULL);
         assert(error == 0);
@@ -88,21 +91,27 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
     struct change_ring *ring = lock_ring(recent, slot);
     while (ring->first < ring->end)
         remove_oldest(recent, ring);
+
     ring->after = applied_index;
     atomic_store(&ring->through, applied_index);
     unlock_ring(ring);
 }
 
+/* Adds a change with a copy of its channel id. The caller holds the ring's lock. */
 static void add(struct recent *recent, struct change_ring *ring, struct recent_change change)
 {
     if (ring->changes == NULL) {
         ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
         ring->chains = alloc_array(recent->capacity, sizeof(*ring->chains));
     }
+
     if (ring->end - ring->first == recent->capacity)
         remove_oldest(recent, ring);
+
     change.hash = channel_hash(change.channel);
     change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
+
+    /* The change becomes the first of its hash chain. Links are numbers of changes plus 1, so that 0 can mean none. */
     uint64_t *chain = &ring->chains[change.hash % recent->capacity];
     change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
@@ -114,6 +123,8 @@ void recent_add_message(struct recent *recent, uint64_t message_id, struct chann
     uint64_t index = message_id_log_index(message_id);
     uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
     struct change_ring *ring = lock_ring(recent, message_id_slot(message_id));
+
+    /* A message that directly follows the last change, in the same entry and channel, only extends that change. */
     struct recent_change *last = ring->first < ring->end ? change_at(recent, ring, ring->end - 1) : NULL;
     if (last != NULL && last->index == index && last->position + last->count == position &&
         last->seq + last->count == seq && channel_is_equal(last->channel, channel))
@@ -136,6 +147,9 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     uint64_t hash = channel_hash(channel);
     struct change_ring *ring = lock_ring(recent, slot);
     add(recent, ring, (struct recent_change){.index = index, .channel = channel});
+
+    /* The change that was just added is the first of the channel's hash chain. The rest of the chain may have left
+     * the ring. */
     for (uint64_t end = ring->end; end > ring->first;) {
         struct recent_change *change = change_at(recent, ring, end - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))
@@ -150,6 +164,7 @@ void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index)
     atomic_store_explicit(&recent->rings[slot].through, index, memory_order_release);
 }
 
+/* Returns the number of the first change whose log index is above `index`, or ring->end if there is none. */
 static uint64_t find_first_above(const struct recent *recent, const struct change_ring *ring, uint64_t index)
 {
     uint64_t low = ring->first, high = ring->end;
@@ -168,6 +183,7 @@ bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t
 {
     if (after >= through)
         return true;
+
     struct change_ring *ring = lock_ring(recent, slot);
     bool is_known = ring->after <= after && through <= atomic_load(&ring->through);
     for (uint64_t n = find_first_above(recent, ring, after); is_known && n < ring->end; n++) {
@@ -176,5 +192,6 @@ bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t
             break;
     }
     unlock_ring(ring);
+
     return is_known;
 }

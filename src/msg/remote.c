@@ -31,6 +31,7 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
     codec_u32(codec, &type, UINT8_MAX + 1);
     if (codec_is_reading(codec))
         query->type = (int)type - 1;
+
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     codec_block(codec, &query->prefix, CHANNEL_ID_MAX_BYTES);
     codec_channel(codec, &query->after, true);
@@ -39,6 +40,7 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
 
 static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *query)
 {
+    /* A NULL channel is sent as a channel with an empty id. */
     struct channel channel = query->channel == NULL ? (struct channel){0} : *query->channel;
     codec_channel(codec, &channel, true);
     if (codec_is_reading(codec) && channel.id.len > 0) {
@@ -46,6 +48,7 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
         *kept = channel;
         query->channel = kept;
     }
+
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &query->since_index, &query->since_ms, &query->until_ms);
     codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
@@ -138,10 +141,12 @@ static void feed_progress_fields(struct codec *codec, struct feed_progress *prog
 
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
 {
+    /* The type -1 means all types, so the type is sent plus 1. */
     uint32_t type = (uint32_t)(query->filter.type + 1);
     codec_u32(codec, &type, UINT8_MAX + 1);
     if (codec_is_reading(codec))
         query->filter.type = (int)type - 1;
+
     codec_block(codec, &query->filter.prefix, CHANNEL_ID_MAX_BYTES);
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     feed_progress_fields(codec, &query->progress);
@@ -246,6 +251,7 @@ void msg_encode_queries(struct buf *buf, const struct msg_query *queries, uint32
     struct codec codec = codec_writer(buf);
     assert(count >= 1 && count <= MSG_QUERIES_MAX);
     codec_count(&codec, &count, MSG_QUERIES_MAX);
+
     for (uint32_t i = 0; i < count; i++) {
         bool is_known = query_fields(&codec, (struct msg_query *)&queries[i]);
         assert(is_known);
@@ -259,12 +265,15 @@ enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struc
     uint32_t count = 0;
     codec_count(&codec, &count, MSG_QUERIES_MAX);
     codec_check(&codec, count > 0);
+
     struct msg_query *queries = arena_zero(arena, count * sizeof(*queries));
     for (uint32_t i = 0; i < count && !codec.in.failed; i++)
         if (!query_fields(&codec, &queries[i]) && !codec.in.failed)
             return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", queries[i].kind);
+
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "malformed queries (%zu bytes)", bytes.len);
+
     *ret = queries;
     *ret_count = count;
     return OK;
@@ -317,6 +326,7 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
     fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
+/* A record in a list must say which seqs it is about, by its ranges or by its demand. */
 static void listed_record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     record_fields(codec, record);
@@ -336,14 +346,18 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
 
 static void selected_channel_fields(struct codec *codec, struct msg_selected_channel *channel)
 {
+    /* `messages` is NULL if the query did not ask for them. `count` is set even then, so the array has a length of
+     * its own. */
     uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
     codec_bool(codec, &channel->is_held);
+
     CODEC_ARRAY(codec, channel->messages, messages, MSG_SELECTED_ROWS_MAX, found_message_fields);
     codec_check(codec, messages == 0 || messages == channel->count);
     if (codec_is_reading(codec) && messages == 0)
         channel->messages = NULL;
+
     codec_ranges(codec, &channel->ranges, &channel->ranges_count, DELETE_RANGES_MAX);
 }
 
@@ -417,6 +431,7 @@ static void event_fields(struct codec *codec, struct feed_event *event)
     codec_u8(codec, &event->kind, FEED_FORGET);
     codec_channel(codec, &event->channel, event->kind == FEED_FORGET);
     CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
+
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         if (codec_is_reading(codec))
             event->message = arena_zero(codec->arena, sizeof(*event->message));
@@ -441,6 +456,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
     codec_err(codec, &answer->err);
     codec_block(codec, &answer->text, TEXT_MAX_BYTES);
     CODEC_NUMBERS(codec, &answer->applied_index, &answer->delete_index);
+
     switch ((enum msg_query_kind)kind) {
     case MSG_QUERY_PAGE:
     case MSG_QUERY_SEQS:
@@ -546,6 +562,7 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     CODEC_NUMBERS(codec, &result->log_index, &result->term, &result->floor, &result->removed);
     CODEC_ARRAY(codec, result->appends, result->appends_count, ENTRY_MESSAGES_MAX, append_result_fields);
     delete_result_fields(codec, &result->deleted);
+
     if (result->kind == COMMAND_CONSUMER)
         CODEC_ENUM(codec, result->consumer_outcome, CONSUMER_OUTCOMES);
     if (result->kind == COMMAND_DELETE_JOB) {
@@ -573,6 +590,7 @@ struct msg_result *msg_decode_result(struct bytes bytes)
     struct codec codec = codec_reader(bytes, &ret->arena);
     result_fields(&codec, ret);
     ret->deleted.hold = arena_copy(&ret->arena, ret->deleted.hold); /* the result outlives `bytes` */
+
     if (codec_is_done(&codec))
         return ret;
     msg_result_free(ret);

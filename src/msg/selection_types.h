@@ -15,8 +15,9 @@
 
 struct msg_message;
 
-/* Which details to return for each channel with selected messages. Counts are always returned. */
 enum { MSG_SELECTED_ROWS_MAX = 100000 /* messages that one query may examine */ };
+
+/* Which details to return for each channel with selected messages. Counts are always returned. */
 enum msg_selection_wants { MSG_SELECTED_COUNTS, MSG_SELECTED_MESSAGES, MSG_SELECTED_RANGES };
 
 struct msg_selection_query {
@@ -91,9 +92,9 @@ static inline struct selection msg_job_channels(const struct msg_delete_job *job
     return ret;
 }
 
-/* Returns the log index that the consumers which a job concerns must confirm in its slot; 0: none. They must confirm the
- * entry that began the job, even if the job has deleted nothing in this slot. That covers selected messages that other
- * requests deleted shortly before the job. */
+/* Returns the log index that a consumer must confirm in the job's slot, if the job concerns that consumer; 0: none.
+ * It must confirm the entry that began the job, even if the job has deleted nothing in this slot. That covers
+ * selected messages that other requests deleted shortly before the job. */
 static inline uint64_t msg_job_index_to_confirm(const struct msg_delete_job *job)
 {
     return job->is_elsewhere ? 0 : MAX(job->log_index, job->last_index);
@@ -109,8 +110,8 @@ static inline bool msg_job_place_is_below(struct msg_job_place one, struct msg_j
     return one.major < other.major || (one.major == other.major && one.minor < other.minor);
 }
 
-/* Which jobs a query returns. The lists from NEWEST on come in pages. Only WITH_IDS counts the deletes of jobs that have
- * not finished. */
+/* Which jobs a query returns. The lists from NEWEST on come in pages. Only WITH_IDS counts the deletes of jobs that
+ * have not finished. */
 enum msg_jobs_list {
     MSG_JOBS_WITH_IDS,
     MSG_JOBS_RUNNING,   /* all running jobs, in the order in which they began */

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads the rows of a slot for a backup, checks them, and builds a slot from such rows in a restore.
+/* Reads the rows of a slot for a backup, checks them, and builds a slot from such rows in a restore.
  *
- * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted ranges,
- * the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow. A differential backup
- * leaves out what its full backup still has right: older messages, their dedup rows, and the slot's *old records*: older delete
- * records, and jobs that have not changed. `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can
- * return ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
- */
+ * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted
+ * ranges, the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow.
+ *
+ * A differential backup leaves out what has not changed since its full backup: older messages, their dedup rows, and
+ * the slot's *old records*. These are the older delete records, and the jobs that have not changed.
+ *
+ * `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can return
+ * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time. */
 #ifndef MSG_SNAPSHOT_H
 #define MSG_SNAPSHOT_H
 
@@ -39,8 +40,9 @@ MUST_USE enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes 
                                     struct why *why);
 
 /* ---- checking the rows of a slot (catalog.c) -------------------------------------------------------- */
-/* A restore checks each source with this code. It needs no store. It keeps the channels, their deleted ranges and their
- * edits in memory. Errors: also ERR_WRONG_FORMAT  a row is from a newer build */
+/* A restore checks each of its sources (a backup or a data directory) with this code. It needs no store. It keeps
+ * the channels, their deleted ranges and their edits in memory. Errors: also ERR_WRONG_FORMAT  a row is from a newer
+ * build */
 struct msg_catalog;
 
 struct msg_catalog *msg_catalog_new(struct snapshot_scope scope);
@@ -119,7 +121,8 @@ MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, stru
 bool msg_merge_has_catalog(const struct msg_merge *merge);
 /* counts: NULL if the rows have broken off.
  * Errors: those of msg_catalog_end
- *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete log */
+ *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete
+ *                       log */
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);

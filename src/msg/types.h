@@ -52,7 +52,7 @@ struct msg_delete_result {
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payload bytes; not sent to other nodes */
     uint64_t first_seq, last_seq, deleted_at_ms;
-    /* Only in a preview: what the request asks for beyond `ranges`. Its command needs that, even if it has no ranges. */
+    /* Only in a preview: what the request asks for beyond `ranges`. Its command needs that even without ranges. */
     struct delete_demand demand;
 };
 
@@ -70,12 +70,13 @@ struct msg_proven {
     uint64_t purged;  /* all have purged all deletes up to this log index; at most `erased` */
 };
 
+/* Returns the log index up to which all nodes have purged the deletes of this scope. */
 static inline uint64_t proven_purged(struct msg_proven proven, enum purge_scope scope)
 {
     return scope == PURGE_ERASURES ? proven.erased : proven.purged;
 }
 
-/* The same for one delete. */
+/* What a slot has recorded about one delete: whether all nodes have applied it, and purged it. */
 struct msg_proof {
     bool is_applied, is_purged;
     uint64_t purged_ms;       /* if is_purged: when the slot recorded that, in ms since 1970 */
@@ -252,13 +253,15 @@ struct msg_lags {
     uint64_t applied_index;
 };
 
-/* Where the count for a lifted hold continues in a channel that has more expired ttls than one query reads. */
+/* A dry run counts what would expire if a legal hold were lifted. If a channel has more expired ttls than one query
+ * reads, this says where the count continues. */
 struct msg_ttl_place {
     uint64_t from_ms; /* the ttls that end earlier are counted; 0: the channel is complete */
     bool is_counted;  /* the channel is already counted among those that lose messages */
 };
 
-/* A dry run also counts messages. One query examines only a few channels, starting after `after`. */
+/* Asks for the retention rules of a slot. For a dry run, it also counts the messages that a change would delete. One
+ * query examines only a few channels, starting after `after`. */
 struct msg_rules_query {
     bool counts; /* count the messages that `rule` alone would delete now */
     struct retention_rule rule;
