@@ -28,6 +28,7 @@ void absent_add(struct msg *msg, struct hash128 id)
     if (!msg->is_ahead)
         return;
     assert(msg->touched_count == 0); /* the lookup has not seen the rows of an open batch */
+
     if (msg->absent == NULL)
         msg->absent = alloc_array(ABSENT_CELLS, sizeof(*msg->absent));
     *cell_of(msg, id) = id;
@@ -64,6 +65,7 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
         struct head *head;
         uint64_t seq_base;
         enum err head_err = append_look_up_channel(msg, slot, part->channel, &head, &seq_base, why);
+
         for (uint32_t m = 0; m < part->messages_count; m++) {
             struct dedup_hit hit;
             struct original_found found = {0};
@@ -72,6 +74,8 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
             if (err == OK && found.result.seq == 0) /* otherwise original_look_up has already decided the result */
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
+
+            /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT)
                 add_missing(missing, (struct msg_missing_message){p, m, head_err == OK && part->originals == NULL});
             else if (err != OK)
@@ -81,6 +85,7 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
     return OK;
 }
 
+/* Opens the slot, and makes the lookups of a command. The caller has forbidden reads to wait for the disk. */
 static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encoded, struct msg_missing *missing,
                                 struct why *why)
 {
@@ -90,18 +95,23 @@ static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encod
     missing->is_slot_open = err == OK;
     if (err != OK || encoded.len == 0)
         return err;
+
     uint8_t kind = command_kind_of(encoded);
     /* Other commands are rare. For them, only try to read the rows that they need, without filling these caches. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
         return msg_check_needed(msg, id, encoded, why);
+
     arena_clear(&msg->arena);
     err = command_decode(encoded, &msg->arena, &command, why);
     if (err != OK)
         return err;
+
+    /* Only while is_ahead is set do the lookups fill msg->absent. */
     msg->is_ahead = true;
     err = kind == COMMAND_APPEND ? look_up_append(msg, slot, &command.append, missing, why)
                                  : delete_check(msg, slot, &command, why);
     msg->is_ahead = false;
+
     return err == OK ? heads_trim(msg, why) : err;
 }
 
@@ -109,10 +119,14 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
 {
     assert(msg->touched_count == 0);
     ret->count = 0;
+
     bool was_forbidden = store_forbid_waiting(true);
     enum err err = look_up_command(msg, slot, encoded, ret, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(was_forbidden);
+
+    /* If a read would have waited, any other error may only be a result of the missing rows
+     * (store_would_have_waited). */
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
     if (err != OK)

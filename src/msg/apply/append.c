@@ -49,6 +49,8 @@ struct plan_part {
     struct msg_append_result refusal;
 };
 
+/* What the phase look_up has read for an entry, and the results. A message's *position* in the entry, counted
+ * through all parts, is its index in the arrays. */
 struct append_plan {
     struct plan_part *parts;
     struct dedup_hit *hits;           /* one per message; NULL: no message has a client_msg_no */
@@ -66,6 +68,7 @@ static bool is_named(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
+/* Counts the messages of an append, and allocates plan->originals if a part has originals. */
 static void plan_count(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;
@@ -75,6 +78,7 @@ static void plan_count(const struct command_append *append, struct arena *arena,
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
             plan->named_count += is_named(&append->parts[p].messages[m]);
     }
+
     if (has_originals)
         plan->originals = arena_zero(arena, plan->messages_count * sizeof(*plan->originals));
 }
@@ -84,6 +88,8 @@ enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct chann
 {
     enum err err = head_get(msg, slot, channel, ret_head, why);
     *ret_seq_base = slot->state.seq_base;
+
+    /* A channel that has used no seq may have the name of a forgotten one, and must then begin above its seqs. */
     if (err == OK && (*ret_head)->last_seq == 0 && slot->state.forgotten != 0)
         err = forget_seq_base(msg, slot->id, channel, slot->state.name_key, slot->state.seq_base, ret_seq_base, why);
     return err;
@@ -105,11 +111,16 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     bool is_decided = ret_found->result.seq != 0;
     if (err != OK || is_decided)
         return err;
+
     err = append_look_up_message(msg, slot, part->head, message, ret_hit, why);
     if (err != OK)
         return err;
+
+    /* A withheld message has only a stand-in for its payload. That it differs from the stored payload means nothing. */
     if (is_named(message) && original->is_withheld)
         ret_hit->reused = false;
+
+    /* The imported message of a blocked user becomes a hole, which needs the deleted range at the channel's end. */
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
@@ -117,6 +128,7 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     return original_look_up(msg, part->head, part->seq_base, NULL, &hole, ret_found, why);
 }
 
+/* The first phase: makes all reads for the messages of an append, and stores what it finds in the plan. */
 static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append,
                         struct append_plan *plan, struct why *why)
 {
@@ -125,6 +137,7 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
+
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
             if (part->originals == NULL)
@@ -137,6 +150,8 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     return err;
 }
 
+/* Returns the timestamp for a new message. last_ms is that of the channel's last message, and time_ms the time of
+ * the command. The top of this file has the rules. */
 static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *original, uint64_t time_ms)
 {
     if (original->timestamp_ms != 0)
@@ -144,6 +159,7 @@ static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *o
     return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
+/* Sets the result of a retry from the dedup row of the first request. */
 static void set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
 {
     const struct row_dedup *row = &hit->row;
@@ -156,6 +172,8 @@ static void set_duplicate(struct msg_append_result *result, uint32_t slot, const
     result->edited = hit->edited;
 }
 
+/* Whether the part's channel has used no seq, and has the name of a forgotten channel. Only that makes its seq base
+ * differ from the slot's (forget_seq_base). */
 static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
 {
     return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
@@ -168,10 +186,12 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
 {
     struct head *head = part->head;
     bool skips = head->last_seq == 0 && part->seq_base != 0;
+
     if (is_forgotten(slot, part)) /* the old import position is lost: all earlier times count as imported */
         head->row.import_position = (struct import_position){entry->command->time_ms, 1};
     if (skips)
         delete_add_hole(msg, slot, head, part->seq_base, true, tail);
+
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
     if (!head->exists || skips)
@@ -187,30 +207,39 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
 {
     if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms)
         return false;
+
     uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
     if (idle_ms == 0 || time_ms - original->timestamp_ms <= idle_ms - MIN(idle_ms, MSG_IMPORT_MS))
         return false;
+
     head->row.created_ms = time_ms;
     return true;
 }
 
+/* Extends the channel to hole->end_seq with seqs that have no message, and sets the result at `position`. */
 static void store_hole(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                        const struct append_plan *plan, const struct command_original *hole, uint32_t position)
 {
     struct head *head = part->head;
     struct row_deleted *tail = &plan->originals[position].tail;
     assert(part->mismatch == OK);
+
+    /* An earlier hole of this entry may have changed the channel's last deleted range since look_up has read it. */
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
+
     begin_channel(msg, slot, part, entry, tail);
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
+
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
     (void)protect_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
 }
 
+/* Gives a message the channel's next seq, and adds its row to the open batch. The caller has made all checks, and
+ * adds the dedup row. */
 static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                           const struct message_body *message, const struct command_original *original,
                           uint32_t position, struct msg_append_result *result)
@@ -225,6 +254,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         assert(!is_forgotten(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
     }
+
     if (head->last_seq == 0) {
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
         assert(head->last_seq == part->seq_base);
@@ -232,6 +262,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(head->exists); /* a head is loaded only from a channel that has a row */
     if (protect_import(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
+
     struct row_message row = {
         .message_id = message_id_of(slot->id, entry->index, position),
         .timestamp_ms = timestamp_for(head->last_timestamp_ms, original, entry->command->time_ms),
@@ -239,24 +270,33 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     };
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
-    /* if the timestamp was raised, keep the original expiry time */
+
+    /* If the timestamp was raised, shorten the ttl to keep the original expiry time. At least 1 s stays, because 0
+     * means no ttl. */
     if (message->expire_s > 0 && original->timestamp_ms != 0)
         row.body.expire_s -= (uint32_t)MIN((row.timestamp_ms - original->timestamp_ms) / 1000, message->expire_s - 1);
+
     uint64_t seq = head->last_seq + 1;
     assert(original->seq == 0 || original->seq == seq);
     assert_in_tests(row.timestamp_ms >= head->last_timestamp_ms);
+
+    /* The row carries the running totals of the channel, so that a delete need not read the messages that it
+     * removes. */
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
     row.totals.bytes = head->totals.bytes + message->payload.len;
     row.totals.digest = hash128_add(head->totals.digest, hash);
     store_put_message(msg->batch, slot->id, head->channel, seq, &row);
     slot_add(slot, hash);
     recent_add_message(msg->recent, row.message_id, head->channel, seq);
+
     head->last_seq = seq;
     head->last_timestamp_ms = row.timestamp_ms;
     head->totals = row.totals;
     head_touch(msg, head);
+
     expiry_add_message(msg, slot, head, seq, &row);
     user_wrote(msg, slot, head, message->from_uid, seq, entry->index);
+
     result->seq = seq;
     result->message_id = row.message_id;
     result->timestamp_ms = row.timestamp_ms;
@@ -282,6 +322,7 @@ static enum err check_original(const struct entry *entry, const struct append_pl
     struct msg_append_result *result = &plan->results[position];
     if (plan->originals == NULL)
         return OK;
+
     const struct original_found *found = &plan->originals[position];
     bool may_be_raised = original->seq == 0 && original->import_position.count != 0; /* see timestamp_for */
     if (found->result.err != OK)
@@ -293,15 +334,21 @@ static enum err check_original(const struct entry *entry, const struct append_pl
     return result->err;
 }
 
+/* Decides the result of one message, and stores the message if it is new. The cases are numbered as at the top of
+ * this file. */
 static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct append_plan *plan, struct plan_part *part, const struct message_body *message,
                            const struct command_original *original, uint32_t position)
 {
     struct msg_append_result *result = &plan->results[position];
+
+    /* An import is decided by its original seq or its import position, if the channel is already past them. */
     if (plan->originals != NULL && original_is_settled(original, &plan->originals[position], &part->refusal, result))
         return;
     if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
         return;
+
+    /* Case 1: the client_msg_no is known. */
     struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
     if (hit != NULL) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
@@ -317,18 +364,24 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         }
     }
     assert(hit == NULL || !hit->found); /* a retry is never stored again */
+
+    /* Cases 2 and 3: the conditions of the part, then the original seq and time. */
     if (part->mismatch != OK) {
         result->err = part->mismatch;
         return;
     }
     if (check_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
         return;
-    /* Checked last, so that a request that fails anyway does not reveal who is blocked. */
+
+    /* Case 4 is checked last, so that a request that fails anyway does not reveal who is blocked. */
     bool is_blocked = user_is_blocked(slot, message->from_uid);
     if (is_blocked && !command_original_is_import(original)) {
         result->err = ERR_USER_BLOCKED;
         return;
     }
+
+    /* An imported hole stores no message. Nor does the imported message of a blocked user, which only uses up its
+     * seq. */
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
@@ -339,10 +392,12 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         result->deleted = true;
         return;
     }
+
     if (original->is_withheld) { /* an earlier message of this command has begun a forgotten channel again */
         result->err = ERR_BUSY;
         return;
     }
+
     store_message(msg, slot, part, entry, message, original, position, result);
     if (hit != NULL) {
         struct row_dedup row = {
@@ -351,15 +406,19 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     }
 }
 
+/* Returns the error for a part whose expectations about its channel do not hold, or OK. */
 static enum err check_conditions(const struct command_part *part, const struct head *head)
 {
+    /* Each seq has a message or counts as deleted, so equal numbers mean that no message is left. */
     if (part->expects_message && head->last_seq == head->row.deleted_count)
         return ERR_CHANNEL_EMPTY;
+
     bool is_changed = (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
                       (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
     return is_changed ? ERR_SEQ_MISMATCH : OK;
 }
 
+/* The second phase: decides and stores all messages of the entry, in order. It reads no row. */
 static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
@@ -367,12 +426,15 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
+
+        /* The conditions are tested once for each part, because its own messages change the channel. */
         planned->mismatch = check_conditions(part, planned->head);
         struct head *head = planned->head;
         bool has_new_position = false;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
             settle_message(msg, slot, entry, plan, planned, &part->messages[m], original, position);
+
             bool is_imported = original->import_position.count != 0 && plan->results[position].err == OK;
             if (is_imported && head->exists &&
                 import_position_is_after(original->import_position, head->row.import_position)) {
@@ -380,6 +442,8 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
                 has_new_position = true;
             }
         }
+
+        /* Write the channel row once for the part, not for each imported message. */
         if (has_new_position)
             head_put_row(msg, slot, head, entry->index);
     }
@@ -405,6 +469,7 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
     bool is_valid = true;
     uint32_t position = 0;
     struct map *seen = plan->named_count > 1 ? map_new() : NULL;
+
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         const struct head *head = plan->parts[p].head;
@@ -415,6 +480,9 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
             const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
+
+            /* The same order of cases as in settle_message. Nothing is stored yet, so last_ms follows the timestamps
+             * that the messages would get. */
             if (hit != NULL && hit->found)
                 result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message))
@@ -426,6 +494,7 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
             is_valid = is_valid && result->err == OK;
         }
     }
+
     map_free(seen, NULL);
     return is_valid;
 }
@@ -446,6 +515,7 @@ static bool check_blocks(const struct slot *slot, const struct command_append *a
     return is_valid;
 }
 
+/* Sets the results of those messages of a failed atomic append that have no error of their own. */
 static void fail_atomic(uint32_t slot, const struct append_plan *plan)
 {
     for (uint32_t i = 0; i < plan->messages_count; i++) {
@@ -483,6 +553,7 @@ static void fail_all(const struct append_plan *plan, enum err err)
         plan->results[i].err = err;
 }
 
+/* Adds to each result the state of its channel after the whole command. */
 static void set_channel_states(const struct command_append *append, const struct append_plan *plan)
 {
     uint32_t position = 0;
@@ -515,15 +586,21 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return why_set(why, ERR_BAD_FORMAT, "%u messages in an append: must be 1 to %d", plan.messages_count,
                        ENTRY_MESSAGES_MAX);
     }
+
+    /* Results that the caller wants must outlive msg->arena, which the next entry clears. */
     struct arena *arena = entry->result != NULL ? &entry->result->arena : &msg->arena;
     plan.results = arena_zero(arena, plan.messages_count * sizeof(*plan.results));
     plan.parts = arena_zero(&msg->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.named_count > 0)
         plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
+
     users_begin_entry(msg);
     enum err err = look_up(msg, slot, append, &plan, why);
     if (err != OK)
         return err;
+
+    /* An atomic append is checked as a whole before its first message is stored, because settle cannot be taken
+     * back. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
     if (lacks_payload(slot, append, &plan))
@@ -533,7 +610,9 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     else
         settle(msg, slot, entry, &plan);
     map_free(plan.tails, NULL);
+
     purge_unstored(msg, slot->id, entry, &plan);
+
     if (entry->result != NULL) {
         set_channel_states(append, &plan);
         entry->result->appends = plan.results;
@@ -549,6 +628,7 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
     plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.named_count > 0)
         plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));
+
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
     return err == OK ? look_up(reader, slot, append, &plan, why) : err;
 }

@@ -15,14 +15,17 @@ static enum err read_value(struct store *store, uint32_t slot, struct arena *are
     struct store_value value;
     struct bytes bytes;
     *ret = (struct consumers){.count = 0};
+
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_CONSUMERS, &value, &bytes);
     *ret_stored = err == OK ? arena_copy(arena, bytes) : BYTES_NONE;
     store_value_done(&value);
+
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
         return why_set(why, err, "cannot read the consumers");
+
     struct codec codec = codec_reader(*ret_stored, arena);
     consumers_fields(&codec, ret);
     return codec_is_done(&codec) ? OK : why_set(why, ERR_CORRUPT, "slot %u has a damaged 'consumers' value", slot);
@@ -55,6 +58,8 @@ static struct consumer_state *insert(struct consumers *consumers, uint32_t at, s
     assert(at <= consumers->count);
     assert(consumers->count < CONSUMERS_MAX); /* a longer list could not be read again */
     struct consumer_state *items = arena_zero(arena, (consumers->count + 1) * sizeof(*items));
+
+    /* The consumers from `at` on move up by one. */
     for (uint32_t i = 0; i < consumers->count; i++)
         items[i + (i >= at)] = consumers->items[i];
     consumers->items = items;
@@ -79,11 +84,15 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
     const struct command_consumer *command = &entry->command->consumer;
     struct consumer stated = command->stated;
     uint64_t time_ms = entry->command->time_ms;
+
+    /* The list is sorted by name. `at` becomes the place of this consumer, or the place where it belongs. */
     uint32_t at = 0;
     while (at < consumers->count && bytes_compare(consumers->items[at].stated.name, stated.name) < 0)
         at++;
     bool exists = at < consumers->count && bytes_is_equal(consumers->items[at].stated.name, stated.name);
     struct consumer_state *item = exists ? &consumers->items[at] : NULL;
+
+    /* A request with another owner or filter must not change the stored consumer. */
     enum consumer_outcome outcome = exists ? consumer_check_same(&item->stated, &stated) : CONSUMER_ACCEPTED;
     if (outcome != CONSUMER_ACCEPTED)
         return outcome;
@@ -101,6 +110,8 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
         *item = (struct consumer_state){stated, entry->index, .created_ms = time_ms, .updated_ms = time_ms};
         break;
     case CONSUMER_CONFIRM:
+        /* A confirmation counts only for the consumer that it was made for: not after a restore, and not if the name
+         * was created again. */
         if (!is_current || item->since_index != command->since_index)
             return CONSUMER_OTHER_CURSOR;
         move_cursor(&item->stated, &stated, arena);
@@ -124,9 +135,11 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
         err = read_value(msg->store, slot->id, &msg->arena, &consumers, &stored, why);
     if (err != OK)
         return err;
+
     enum consumer_outcome outcome = change(&consumers, entry, &msg->arena);
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
+
     /* Record the latest unbroken sequence of CONSUMER entries, (run_after, run_last]. A cursor that moves only over
      * such entries need not be stored; otherwise each confirmation would cause another. */
     if (consumers.run_last + 1 != entry->index)

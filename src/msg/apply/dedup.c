@@ -35,21 +35,25 @@ void dedup_find_fresh(const struct msg *msg, const struct message_body *message,
         msg->fresh == NULL ? NULL : map_find(msg->fresh, bytes_of(&hit->id, sizeof(hit->id)));
     if (fresh == NULL)
         return;
+
     hit->found = true;
     hit->row = fresh->row;
     hit->reused = !hash128_is_equal(fresh->payload, payload_hash(message->payload));
 }
 
+/* Adds a dedup row to the newest generation, and updates the digest and the caches of ids. */
 static void put_row(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id,
                     const struct row_dedup *row)
 {
     struct generation *newest = &slot->state.generations[slot->state.generations_count - 1];
     struct hash128 hash = row_dedup_hash(slot->id, newest->id, channel, id, row);
+
     dedup_ids_add(msg, slot, id);
     newest->rows++;
     newest->digest = hash128_add(newest->digest, hash);
     slot->state_changed = true;
     slot_add(slot, hash);
+
     store_put_dedup(msg->batch, slot->id, newest->id, channel, id, row);
     absent_remove(msg, id);
     /* Neither cache may hide the row from a retry. */
@@ -62,6 +66,8 @@ void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struc
 {
     assert(row->log_index > slot->applied.index);
     put_row(msg, slot, channel, id, row);
+
+    /* Until the batch is written, a retry can find the row only in msg->fresh. */
     if (msg->fresh == NULL)
         msg->fresh = map_new();
     struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
@@ -77,12 +83,14 @@ void dedup_forget_fresh(struct msg *msg)
     arena_clear(&msg->fresh_arena);
 }
 
+/* Searches the store for the dedup row ret->id, in the newest generation first. Sets ret->found and ret->row. */
 static enum err find_stored(struct msg *msg, struct slot *slot, struct channel channel, struct dedup_hit *ret,
                             struct why *why)
 {
     for (uint32_t i = slot->state.generations_count; i-- > 0;) {
         if (slot->state.generations[i].rows == 0 || dedup_ids_lack(msg, slot, i, ret->id))
             continue;
+
         enum err err = store_get_dedup(msg->store, msg->snapshot, slot->id, slot->state.generations[i].id, channel,
                                        ret->id, &ret->row);
         if (err == OK) {
@@ -95,13 +103,14 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
     return OK;
 }
 
-/*
- * Searches the dedup rows of forgotten channels. Only generations that began before the last FORGET can have such rows.
- */
+/* Searches the dedup rows of forgotten channels. Only generations that began before the last FORGET can have such
+ * rows. */
 static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
 {
     if (slot->state.forgotten <= slot->state.generations[0].id)
         return OK;
+
+    /* Only an empty channel can be forgotten, so the message of such a row is deleted. */
     enum err err = find_stored(msg, slot, CHANNEL_FORGOTTEN, ret, why);
     ret->deleted = ret->found;
     return err;
@@ -111,11 +120,14 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
 static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
 {
     assert(hit->found);
+
+    /* The search below does not see a delete that is still in the open batch. */
     if (head->deleted_batch_no == msg->batch_no) {
         enum err err = msg_apply_flush(msg, why);
         if (err != OK)
             return err;
     }
+
     enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &(struct row_deleted){0});
     hit->deleted = err == OK;
     return err == OK || err == ERR_NOT_FOUND ? OK
@@ -128,12 +140,14 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
 {
     assert(hit->found);
     assert(!hit->deleted);
+
     struct row_message first;
     enum err err =
         store_get_message(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &msg->value, &first);
     if (err != OK)
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read the message of a dedup row of slot %u", head->slot);
+
     hit->edited = first.edit.log_index != 0;
     hit->reused = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
     return OK;
@@ -148,8 +162,11 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
         /* The row is in the open batch, so its message is unchanged: a delete or an edit would have written the batch
          * first. */
         return OK;
+
     if (absent_has(msg, ret->id))
         return OK;
+
+    /* Find the row in the store, and then what has become of its message. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = find_deleted(msg, head, ret, why);
@@ -157,16 +174,19 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
         err = find_forgotten(msg, slot, ret, why);
     if (err == OK && ret->found && !ret->deleted)
         err = compare_payload(msg, head, message->payload, ret, why);
+
     if (err == OK && !ret->found)
         absent_add(msg, ret->id);
     return err;
 }
 
+/* Writes the slot's list of generations. old_hash is the hash of the list before it changed. */
 static void put_generations(struct msg *msg, struct slot *slot, struct hash128 old_hash)
 {
     if (slot->state.has_generations_row)
         slot_sub(slot, old_hash);
     slot->state.has_generations_row = true;
+
     struct bytes value = slot_encode_generations(&slot->state, &msg->arena);
     slot_add(slot, slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, value));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_GENERATIONS, value);
@@ -178,6 +198,8 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
 {
     uint64_t removed = 0;
     uint32_t drop = 0;
+
+    /* Each generation knows the sum of the hashes of its rows, so the rows need not be read. */
     while (drop + 1 < slot->state.generations_count && slot->state.generations[drop + 1].started_ms <= before_ms) {
         const struct generation *old = &slot->state.generations[drop++];
         if (old->rows != 0) {
@@ -186,6 +208,7 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
             removed += old->rows;
         }
     }
+
     dedup_ids_drop(msg, slot, drop);
     slot->state.generations_count -= drop;
     memmove(slot->state.generations, slot->state.generations + drop,
@@ -201,25 +224,32 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
     if (err != OK)
         return err;
     assert(msg->fresh == NULL);
+
     struct hash128 old_hash =
         slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, slot_encode_generations(&slot->state, &msg->arena));
+
     uint64_t time_ms = entry->command->time_ms;
     uint64_t window_ms = entry->command->dedup_generation.window_ms;
     uint64_t removed = 0;
     if (time_ms >= window_ms)
         removed = drop_generations(msg, slot, time_ms - window_ms);
+
+    /* The keys of removed rows name their channels, so the tables need a purge. */
     if (removed > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
                                (struct row_purge_marker){entry->index, time_ms});
+
     /* At MSG_GENERATIONS_MAX, no generation starts. The newest continues, and its rows outlive the window. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
         assert(slot->ids[slot->state.generations_count] == NULL); /* the sets have moved with their generations */
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
     }
+
     /* No generation can have started in the future. Correct start times that came from a clock that was ahead. */
     for (uint32_t i = 0; i < slot->state.generations_count; i++)
         slot->state.generations[i].started_ms = MIN(slot->state.generations[i].started_ms, time_ms);
+
     put_generations(msg, slot, old_hash);
     if (entry->result != NULL)
         entry->result->removed = removed;

@@ -56,10 +56,12 @@ static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
     }
 }
 
+/* Returns true if the set certainly does not have the fingerprint. */
 static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
 {
     if (!ids->is_filter)
         return *cell_of(ids, fingerprint) == 0;
+
     for (uint64_t probe = 0; probe < FILTER_PROBES; probe++) {
         uint64_t bit = bit_of(ids, fingerprint, probe);
         if ((ids->cells[bit / 32] >> bit % 32 & 1) == 0)
@@ -68,6 +70,7 @@ static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
     return false;
 }
 
+/* Whether `ids` has every fingerprint of `old`. Only assertions use it. */
 static bool ids_has_all(struct dedup_ids *ids, const struct dedup_ids *old)
 {
     for (uint64_t i = 0; i < old->cells_count; i++) {
@@ -101,6 +104,7 @@ static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_
     struct dedup_ids *ids = alloc_zero(bytes);
     ids->cells_count = cells_count;
     ids->is_filter = is_filter;
+
     msg->ids_bytes += bytes;
     atomic_fetch_add(&msg->heads_bytes, bytes);
     return ids;
@@ -114,17 +118,20 @@ static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uin
 {
     assert(!old->is_filter || is_filter);
     assert(!old->is_filter || cells_count < old->cells_count);
+
     struct dedup_ids *ids = ids_new(msg, cells_count, is_filter);
     for (uint64_t i = 0; i < old->cells_count; i++)
         if (old->is_filter)
             ids->cells[i & (cells_count - 1)] |= old->cells[i];
         else if (old->cells[i] != 0)
             ids_put(ids, old->cells[i]);
+
     assert_in_tests(ids_has_all(ids, old));
     ids_free(msg, old);
     return ids;
 }
 
+/* Whether the sets may take `bytes` more. */
 static bool has_memory(const struct msg *msg, uint64_t bytes)
 {
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
@@ -137,10 +144,12 @@ static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_co
 {
     if (has_memory(msg, more_bytes))
         return true;
+
     struct dedup_ids **largest = NULL;
     for (struct dedup_ids **at = slot->ids; at < slot->ids + slot->state.generations_count; at++)
         if (*at != NULL && (largest == NULL || (*at)->cells_count > (*largest)->cells_count))
             largest = at;
+
     if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
         *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, true);
     return has_memory(msg, more_bytes);
@@ -151,17 +160,20 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     uint32_t newest = slot->state.generations_count - 1;
     struct dedup_ids *ids = slot->ids[newest];
     if (ids == NULL) {
+        /* A set that began after the generation's first row would lack ids, and so hide retries. */
         bool is_first = slot->state.generations[newest].rows == 0;
         if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, bytes_for(CELLS_MIN)))
             return;
         ids = ids_new(msg, CELLS_MIN, false);
     } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {
+        /* The table is three quarters full. Double it or, without the memory for that, turn it into a filter. */
         uint64_t cells_count = ids->cells_count;
         if (reclaim_memory(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
             ids = ids_rebuild(msg, ids, 2 * cells_count, false);
         else
             ids = ids_rebuild(msg, ids, cells_count, true);
     }
+
     slot->ids[newest] = ids;
     ids_put(ids, fingerprint_of(msg, id));
 }
@@ -176,6 +188,8 @@ void dedup_ids_drop(struct msg *msg, struct slot *slot, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         ids_free(msg, slot->ids[i]);
+
+    /* The other sets move down with their generations. */
     for (uint32_t i = 0; i < MSG_GENERATIONS_MAX; i++)
         slot->ids[i] = i + count < MSG_GENERATIONS_MAX ? slot->ids[i + count] : NULL;
 }

@@ -11,9 +11,9 @@
  * those before its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited
  * messages are visited one by one, because an edit does not update the totals (edit.c).
  *
- * A request that finds its messages gone changes nothing in the channel. It leaves a *note* in the delete log, so that an undo
- * of the earlier delete keeps these messages deleted. One note serves all repetitions of the request, or a client that
- * repeats it without end would fill the delete log.
+ * A request that finds its messages gone changes nothing in the channel. It leaves a *note* in the delete log, so that
+ * an undo of the earlier delete keeps these messages deleted. One note serves all repetitions of the request, or a
+ * client that repeats it without end would fill the delete log.
  *
  * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
@@ -24,7 +24,8 @@
 #include "msg/apply/expiry.h"
 #include "store/forgotten.h"
 
-/* Work is counted in steps: one for each stored deleted range that is visited. All replicas must use the same values. */
+/* Work is counted in steps: one for each stored deleted range that is visited. All replicas must use the same
+ * values. */
 enum {
     STEPS_MAX = 10000,  /* about 5 ms */
     STEPS_OF_RANGE = 10 /* steps for a range that has messages: two rows are read, and at least two are written */
@@ -100,6 +101,8 @@ static enum err take_ranges(struct msg *msg, const struct head *head, const stru
                            range.end);
         }
         previous_end = range.end;
+
+        /* Cut the range off at the last seq, and join it to the previous one if they touch. */
         range.end = MIN(range.end, head->last_seq);
         if (range.start > range.end)
             continue;
@@ -152,12 +155,14 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
         *ret = seq == 0 ? (struct totals){0} : head->totals;
         return OK;
     }
+
     struct row_message row;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &row);
     if (err == ERR_CORRUPT && derive_totals(msg, head, seq, ret) == OK) {
         msg->has_passed_damage = true;
         return OK; /* the row at seq is damaged, but must not prevent the delete */
     }
+
     if (err != OK)
         return message_fault(head, seq, err, why);
     *ret = row.totals;
@@ -181,6 +186,7 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
         if (err != ERR_CORRUPT)
             return message_fault(head, range->end, err, why);
     }
+
     enum err err = OK;
     if (!merge->has_before_start)
         err = read_totals(msg, head, range->start - 1, &range->before_start, why);
@@ -197,6 +203,7 @@ static void replace_old(struct msg *msg, const struct head *head, const struct r
         removal->old_starts = arena_grow(&msg->arena, removal->old_starts, removal->old_count, &removal->old_capacity,
                                          sizeof(*removal->old_starts));
     removal->old_starts[removal->old_count++] = old->start;
+
     removal->old_rows_hash = hash128_add(removal->old_rows_hash, row_deleted_hash(head->slot, head->channel, old));
     add_totals(&removal->old_totals, old);
 }
@@ -224,13 +231,16 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     assert(range->start >= 1);
     assert(range->start <= range->end);
     assert(range->end <= head->last_seq); /* a later message must not find its seq deleted */
+
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
+
     /* The ranges ascend, so of the earlier results only the last can touch this range. */
     uint64_t merged_to = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
     if (removal->merged_count > 0 && merged_to + 1 >= range->start)
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
+    /* Absorb each stored deleted range that overlaps or touches *range. */
     bool has_old = deleted_ranges_reach(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
@@ -255,6 +265,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     return err;
 }
 
+/* Whether one stored deleted range contains all of `range`. Calls must come in ascending order. */
 static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
     return deleted_ranges_reach(stored, range.start - 1) && stored->at.start <= range.start &&
@@ -267,12 +278,17 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
 {
     assert(removal->ranges_count > 0);
     assert(!head_is_changed(msg, head)); /* the reads below do not see the open batch */
+
     struct range *ranges = removal->ranges;
     struct deleted_ranges stored;
     uint32_t count = removal->ranges_count, done = 0;
+
+    /* Find the edited messages first, because their number can already shorten the ranges. */
     enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
     removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
+
+    /* The iterator reaches one seq beyond each end, to find the deleted ranges that only touch the new ones. */
     deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
     for (; err == OK && done < count && removal->steps < STEPS_MAX; done++) {
         if (is_all_deleted(&stored, ranges[done])) {
@@ -285,6 +301,7 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
         /* Skipped seqs are stored as deleted ranges, but they never had a message. */
         removal->already_deleted -= skipped_in(head->row.skipped, ranges[done]);
     }
+
     removal->ranges_count = done;
     enum err closed = deleted_ranges_close(&stored);
     if (err == OK && closed != OK)
@@ -299,14 +316,17 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
 {
     if ((command->flags & COMMAND_PLANNED) == 0)
         return false;
+
     const struct command_limits *planned = &command->delete_.planned_for;
     struct retention now = limits_in_force(slot, head);
     if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
         return true;
+
     bool has_fewer_messages = head->last_seq - head->row.deleted_count < planned->messages;
     bool has_fewer_bytes = head->totals.bytes - head->row.deleted_bytes < planned->bytes;
     if (has_fewer_messages || has_fewer_bytes)
         return true;
+
     return now.max_age_ms != planned->max_age_ms || now.max_messages != planned->max_messages ||
            now.max_bytes != planned->max_bytes || now.max_idle_ms != planned->max_idle_ms;
 }
@@ -333,8 +353,8 @@ static struct row_delete_record record_of(const struct head *head, const struct 
 static enum err is_noted_already(struct msg *msg, const struct head *head, const struct row_delete_record *note,
                                  bool *ret, struct why *why)
 {
-    /* An erasure needs a purge and a certificate of its own. And each part of a request points to the previous one, so that
-     * all can be found from the last. */
+    /* An erasure needs a purge and a certificate of its own. And each part of a request points to the previous one, so
+     * that all can be found from the last. */
     *ret = false;
     if (note->origin.erases || note->origin.previous_index != 0)
         return OK;
@@ -343,7 +363,8 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
     if (err != OK)
         return err;
 
-    /* A demand is about the messages that were deleted before it. So it means more when the channel has changed since. */
+    /* A demand covers the messages that were deleted before it. So an equal note counts only if the channel has not
+     * changed since. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
@@ -354,6 +375,7 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
+        /* An expiry that finds nothing to delete needs no record. */
         bool is_idle_expiry =
             record->deleted_count == 0 && !delete_is_requested(&record->origin) && !record->origin.erases;
         *ret = is_idle_expiry || record->ranges_count == 0 ? DELETE_REPEATED : DELETE_LOGGED;
@@ -382,6 +404,7 @@ static bool is_covered(const struct removal *removal)
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
 static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
 {
+    /* Remove the old ranges before writing the new ones, which may have the same keys. */
     struct totals totals = {0};
     uint32_t old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
@@ -394,17 +417,20 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
             store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first], old - first);
     }
     assert_in_tests(old == removal->old_count); /* each range that leaves the digest also leaves the store */
+
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
         store_put_deleted(msg->batch, slot->id, head->channel, row);
         slot_add(slot, row_deleted_hash(slot->id, head->channel, row));
         add_totals(&totals, row);
         row_channel_note_deleted_range(&head->row, row);
     }
+
     slot_sub(slot, removal->old_rows_hash);
     slot_sub(slot, hash128_sub(totals.digest, removal->old_totals.digest)); /* the messages that are deleted now */
     removal->deleted_bytes = totals.bytes - removal->old_totals.bytes;
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
+
     /* A FORGET that is under way (forget.c) must start again: the messages deleted now may have dedup rows that its
      * scan has already passed. */
     head->row.forgotten = (struct forget_progress){0};
@@ -416,29 +442,35 @@ void delete_put_record(struct msg *msg, struct slot *slot, const struct row_dele
     assert(record->log_index > slot->applied.index); /* readers and deltas ask only for later records */
     assert(record_has_seqs(record));
     assert(holds_covering(&slot->rules.holds, record->channel) == NULL);
+
     store_put_delete_record(msg->batch, slot->id, record);
     if (!record_is_note(record))
         recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
+
     slot_add(slot, row_delete_record_hash(slot->id, record));
     slot->state.delete_records++;
     slot->state_changed = true;
 }
 
+/* Adds a delete to the open batch: its deleted ranges, the removal of its messages, and the channel row. */
 static void write_changes(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
                           struct removal *removal)
 {
     assert(removal->ranges_count > 0);
     assert(removal->deleted_count == 0 || removal->live_count > 0);
     assert_in_tests(is_covered(removal));
+
     put_merged(msg, slot, head, removal);
     removal->deleted_bytes +=
         edits_remove(msg, slot, head, &removal->edits, removal->ranges[removal->ranges_count - 1].end);
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
+
     head->row.delete_version++;
     head_put_row(msg, slot, head, entry->index);
 }
 
+/* Adds the record of a delete to the open batch. For an erasure, it also asks for an immediate purge. */
 static void write_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
                          const struct removal *removal)
 {
@@ -453,6 +485,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
 {
     if (entry->result == NULL)
         return;
+
     struct msg_delete_result *ret = &entry->result->deleted;
     ret->err = outcomes[outcome].err;
     ret->logged = outcome == DELETE_LOGGED || outcome == DELETE_NOTED;
@@ -461,6 +494,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
     ret->deleted_at_ms = entry->command->time_ms;
     if (!outcomes[outcome].has_counts || removal->ranges_count == 0)
         return;
+
     struct range *ranges = arena_alloc(&entry->result->arena, removal->ranges_count * sizeof(*ranges));
     ret->ranges = memcpy(ranges, removal->ranges, removal->ranges_count * sizeof(*ranges));
     ret->ranges_count = removal->ranges_count;
@@ -487,6 +521,7 @@ static struct delete_demand demand_of(const struct command_delete *delete_)
     return (struct delete_demand){.last_seq = delete_->ranges[delete_->ranges_count - 1].end};
 }
 
+/* Whether the command concerns a seq that the channel has used: by one of its ranges, or by its demand. */
 static bool asks_for_seqs(const struct head *head, const struct command *command, const struct removal *removal)
 {
     return removal->ranges_count > 0 || (head->last_seq > 0 && command->delete_.origin.demand.last_seq != 0);
@@ -541,10 +576,12 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = take_ranges(reader, head, &command->delete_, &removal, why);
+
     if (err == OK && may_mean_forgotten(head, command))
         err = forget_find(reader->store, reader->snapshot, slot->id, head->channel, &(struct forgotten){0}, why);
     if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
         err = plan(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
+
     reader->has_passed_damage = false; /* delete_apply reports the damage */
     return err;
 }
@@ -562,12 +599,16 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
     struct range hole = {head->last_seq + 1, end};
     struct removal removal = {.merged = tail, .merged_count = 1, .deleted_count = end - head->last_seq};
     assert(hole.start <= hole.end);
+
+    /* Deleted ranges must not touch. So the hole extends a range that ends at the last seq. It has no messages, so
+     * the totals stay the same. */
     if (head->last_seq > 0 && tail->end == head->last_seq)
         replace_old(msg, head, tail, &removal);
     else
         *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
     tail->end = head->last_seq = end;
     put_merged(msg, slot, head, &removal);
+
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

@@ -10,8 +10,8 @@
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
- * 2. A duplicate if the last edit has replaced the expected version with this payload. An edit with `erase` repeats only
- *    an erasure: the record of any other edit would not make the nodes purge.
+ * 2. A duplicate if the last edit has replaced the expected version with this payload. An edit with `erase` repeats
+ *    only an erasure: the record of any other edit would not make the nodes purge.
  * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
  * 4. USER_BLOCKED if the sender of the message is blocked.
  * 5. The payload is replaced.
@@ -35,7 +35,8 @@ static enum err read_fault(const struct head *head, enum err err, uint64_t seq, 
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Takes back that an edit with `erase` is a duplicate, unless the delete log shows that the first one was an erasure. */
+/* An edit with `erase` is a duplicate only if the first edit was an erasure too. Looks that up in the delete log,
+ * and otherwise clears target->result.duplicate. */
 static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
     enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
@@ -64,12 +65,15 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
 {
     const struct command_edit *edit = &command->edit;
     *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
+
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
     if (err == OK && head_is_changed(msg, head))
         err = msg_apply_flush(msg, why);
     if (err != OK || edit->seq > head->last_seq)
         return err;
+
+    /* Each seq up to the last one is in a deleted range or has a message. */
     err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
     ret->result.err = ERR_SEQ_DELETED;
     if (err == OK)
@@ -78,6 +82,8 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         err = store_get_message(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &msg->value, &ret->row);
     if (err != OK)
         return read_fault(head, err, edit->seq, why);
+
+    /* The edit is a duplicate if the stored message is exactly what it would have produced. */
     const struct message_body *body = &ret->row.body;
     ret->result = (struct msg_edit_result){.version = message_version(body), .edited_ms = body->edited_ms};
     ret->result.duplicate = ret->row.edit.log_index != 0 && ret->result.version == edit->expected_version + 1 &&
@@ -89,6 +95,7 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     return ret->result.duplicate && erases ? check_erased(msg, slot->id, ret, why) : OK;
 }
 
+/* Sets VERSION_MISMATCH or USER_BLOCKED, unless look_up has already decided the result. */
 static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
 {
     if (result->err != OK || result->duplicate)
@@ -99,6 +106,7 @@ static void check_conditions(struct msg_edit_result *result, const struct comman
         result->err = ERR_USER_BLOCKED;
 }
 
+/* Writes the new version of the message, and updates the digest and the channel row. */
 static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct edit_target *target)
 {
     const struct command_edit *edit = &entry->command->edit;
@@ -108,6 +116,8 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     assert(message_version(&old->body) == edit->expected_version); /* or a late edit brings a replaced text back */
     assert_in_tests(old->edit.log_index < entry->index);
     assert_in_tests(!user_is_blocked(slot, old->body.from_uid));
+
+    /* Build the new version. Its edit time never goes back, whatever the clock of the command says. */
     struct row_message row = *old;
     row.body.payload = edit->payload;
     row.body.payload_encoding = edit->payload_encoding;
@@ -117,25 +127,33 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     row.body.edited_ms = MAX(entry->command->time_ms, MAX(old->timestamp_ms, old->body.edited_ms));
     row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX);
     row.edit.log_index = entry->index;
+
+    /* row.totals stay as they are, because later rows build on them. The differences go into the excess instead. */
     uint64_t more_bytes = (uint64_t)edit->payload.len - old->body.payload.len;
     struct hash128 change = hash128_sub(row_message_hash(slot->id, head->channel, edit->seq, &row),
                                         row_message_hash(slot->id, head->channel, edit->seq, old));
     row.edit.excess.bytes += more_bytes;
     row.edit.excess.digest = hash128_add(row.edit.excess.digest, change);
+
     store_put_message(msg->batch, slot->id, head->channel, edit->seq, &row);
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
     slot_add(slot, change);
+
+    /* The size of a channel is totals.bytes - deleted_bytes, so a longer payload lowers deleted_bytes (modulo 2^64). */
     head->row.deleted_bytes -= more_bytes;
     head->row.edited_count += old->edit.log_index == 0;
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
+
     if (retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits_in_force(slot, head).max_bytes))
         expiry_check_now(msg, slot->id, head->channel);
+
     target->result = (struct msg_edit_result){
         .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
 }
 
+/* Adds the delete record for the replaced payload. `old` is the message before the edit. */
 static void put_record(struct msg *msg, struct slot *slot, const struct entry *entry, const struct row_message *old)
 {
     const struct command_edit *edit = &entry->command->edit;
@@ -149,8 +167,10 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     record.origin.erases = (entry->command->flags & COMMAND_ERASE) != 0;
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
+
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+
     if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){
             .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
@@ -162,12 +182,14 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     enum err err = look_up(msg, slot, entry->command, &target, why);
     if (err != OK)
         return err;
+
     struct msg_edit_result *result = &target.result;
     check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace(msg, slot, entry, &target);
         put_record(msg, slot, entry, &target.row);
     }
+
     /*
      * A refused edit has no delete record, so schedule a purge of its payload from the Raft log. The payload of a
      * duplicate is purged when its message is deleted.
@@ -175,6 +197,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     if (result->err != OK)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
+
     if (entry->result != NULL)
         entry->result->edited = *result;
     return OK;
@@ -185,6 +208,7 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 {
     struct edit_target target;
     enum err err = look_up(reader, slot, command, &target, why);
+
     check_conditions(&target.result, &command->edit, false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
@@ -203,11 +227,13 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
                                                ranges[*count - 1].end);
     bool is_found;
     while ((is_found = store_iter_next(iter))) {
+        /* Find the range that may contain seq. The iterator ends with the last range, so there is one. */
         uint64_t seq = store_iter_seq(iter);
         while (ranges[*at].end < seq)
             ++*at;
         if (seq < ranges[*at].start)
             break;
+
         if (edits->count == edits->capacity)
             edits->items = arena_grow(&msg->arena, edits->items, edits->count, &edits->capacity, sizeof(*edits->items));
         edits->items[edits->count++] = (struct edited){seq, store_iter_edit(iter)->excess};
@@ -217,6 +243,7 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
             break;
         }
     }
+
     *at = is_found ? *at : *count;
     return store_iter_done(iter);
 }
@@ -226,11 +253,14 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
 {
     enum { STEPS_OF_SEEK = 5 };
     enum err err = OK;
+
+    /* Each round costs one seek. When the seeks have used up the steps, cut the ranges off. */
     for (uint32_t at = 0, seeks = 0; err == OK && at < *count && head->row.edited_count > 0; seeks++)
         if (seeks == steps_max / STEPS_OF_SEEK && at > 0)
             *count = at;
         else
             err = add_edits(msg, head, ranges, count, &at, steps_max, ret);
+
     assert(*count > 0); /* a delete always makes progress */
     return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);
 }
@@ -246,6 +276,7 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
         bytes += edits->items[i].excess.bytes;
         head->row.edited_count--;
     }
+
     head->row.deleted_bytes += bytes;
     return bytes;
 }

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Applies RULES, which replaces the retention rules and legal holds of a slot, and DROP_TTLS, which removes rows from the ttl index.
- * Also queues notifications for this node's retention scheduler (node/upkeep/expiry.c).
+/* Applies RULES, which replaces the retention rules and legal holds of a slot, and DROP_TTLS, which removes rows
+ * from the ttl index. Also queues notifications for this node's retention scheduler (node/upkeep/expiry.c).
  *
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
  * an empty channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never makes a
- * channel due earlier.
- */
+ * channel due earlier. */
 #include "msg/apply/expiry.h"
 
 #include <stdlib.h>
@@ -30,6 +28,7 @@ static void note_fields(struct codec *codec, uint32_t *slot, struct msg_due *due
     CODEC_NUMBERS(codec, &due->due_ms, &due->ttl_from_ms);
 }
 
+/* Adds a notification to those of the open batch. */
 static void note(struct msg *msg, uint32_t slot, struct msg_due due)
 {
     struct codec codec = codec_writer(&msg->open_notes);
@@ -42,6 +41,8 @@ void expiry_publish(struct msg *msg)
         buf_clear(&msg->open_notes);
         return;
     }
+
+    /* Push the notifications onto a lock-free list, which msg_take_due empties from another thread. */
     struct due_notes *notes = alloc(sizeof(*notes));
     *notes = (struct due_notes){.next = atomic_load(&msg->notes), .encoded = msg->open_notes};
     msg->open_notes = BUF_INIT;
@@ -53,6 +54,8 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 {
     if (!atomic_load(&msg->keeps_notes))
         atomic_store(&msg->keeps_notes, true);
+
+    /* Take the whole list at once. The load spares the exchange while the list is empty. */
     struct due_notes *next = atomic_load(&msg->notes) == NULL ? NULL : atomic_exchange(&msg->notes, NULL);
     for (struct due_notes *notes = next; notes != NULL; notes = next) {
         struct codec codec = codec_reader(buf_bytes(&notes->encoded), NULL);
@@ -63,6 +66,7 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
             assert(!codec.in.failed);
             on_due(arg, slot, &due);
         }
+
         next = notes->next;
         buf_done(&notes->encoded);
         free(notes);
@@ -87,6 +91,7 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
+/* Returns when a message reaches an age limit. age_ms 0 means that there is no limit. */
 static uint64_t due_ms_for(uint64_t timestamp_ms, uint64_t age_ms)
 {
     return age_ms == 0 ? MSG_NEVER : retention_due_ms(timestamp_ms, age_ms);
@@ -96,21 +101,29 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
                         const struct row_message *row)
 {
     assert(seq == head->last_seq); /* the counts below include this message */
+
+    /* Without a ttl, a rule or a limit of the channel, nothing can expire. */
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
+
     struct msg_due due = {head->channel, due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
     uint64_t count = head->last_seq - head->row.deleted_count;
     store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
+
+    /* Only the first message of an empty channel brings an age limit forward. Otherwise an older message is due
+     * first. */
     if (count == 1) {
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_age_ms));
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
     }
+
     if (retention_is_exceeded(count, limits.max_messages) ||
         retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
         due.due_ms = 0;
+
     if (due.due_ms != MSG_NEVER)
         note(msg, slot->id, due);
 }
@@ -127,6 +140,7 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
     struct store_value value;
     struct bytes bytes;
     *ret = (struct retention_rules){0};
+
     store_value_init(&value);
     enum err err = store_get_slot_value(store, snapshot, slot, STORE_SLOT_RULES, &value, &bytes);
     if (err == OK && (!retention_rules_decode(bytes, arena, ret) || ret->revision == 0))
@@ -143,6 +157,7 @@ static void rules_share(struct msg *msg, struct slot *slot, const struct retenti
     struct interned *shared = intern_add(&msg->rule_sets, buf_bytes(&encoded));
     buf_done(&encoded);
 
+    /* The first slot with these rules decodes them for all. */
     if (shared->derived == NULL) {
         shared->derived = arena_alloc(&shared->arena, sizeof(*rules));
         bool is_valid = retention_rules_decode(shared->bytes, &shared->arena, shared->derived);
@@ -182,6 +197,9 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_rules *command = &entry->command->rules;
     uint64_t revision = command->rules.revision;
+
+    /* A copy from slot 0 replaces any earlier revision. A change applies only in slot 0, and only to the revision
+     * before it. */
     bool fits =
         command->is_copy ? revision > slot->rules.revision : slot->id == 0 && revision == slot->rules.revision + 1;
     if (fits)

@@ -18,7 +18,10 @@ MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const stru
 MUST_USE enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
                                  struct why *why);
 
+/* Returns the retention limits that the channel row itself stores. */
 struct retention own_limits(const struct row_channel *row);
+
+/* Returns the limits that apply to a channel, from its own and from the rules of the slot. */
 struct retention limits_in_force(const struct slot *slot, const struct head *head);
 
 /* Adds a new message to the ttl index, and notifies the leader if the message brings the channel's next retention check

@@ -27,6 +27,7 @@
  * rows of a delete record. All replicas must use the same values. */
 enum { FORGET_STEPS_MAX = 2000, BLOCKS_PER_STEP = 10 };
 
+/* The state of one FORGET command while it is applied. */
 struct forget {
     struct msg *msg;
     struct slot *slot;
@@ -49,6 +50,7 @@ static enum err read_forgotten(const struct msg *msg, uint32_t slot, struct chan
     return err == OK ? OK : why_set(why, err, "cannot read a forgotten seq of slot %u", slot);
 }
 
+/* Replaces the row of a pseudonym, and updates the digest. old.last_seq is 0 if there was no row. */
 static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pseudonym, struct forgotten old,
                           struct forgotten new)
 {
@@ -59,13 +61,15 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
     store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
-/* The name may have been forgotten before. Its row then stays as it is if the channel has used no seq since. */
+/* Stores the channel's last seq under its pseudonym. The name may have been forgotten before. Its row then stays as
+ * it is if the channel has used no seq since. */
 static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 {
     struct pseudonym space;
     struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &space);
     struct forgotten old;
     enum err err = read_forgotten(forget->msg, forget->slot->id, pseudonym, &old, NULL);
+
     if (err == OK && seq > old.last_seq)
         put_forgotten(forget->msg, forget->slot, pseudonym, old,
                       (struct forgotten){seq, .sealed_seq = forget->erases ? seq : 0});
@@ -113,7 +117,9 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
     struct forgotten forgotten;
     struct pseudonym space;
     enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &space), &forgotten, why);
+
     uint64_t seq = forgotten.last_seq;
+
     /* slot_base is the number of seqs that restores have skipped. Add it to `seq`, because after the backup was taken,
      * the name may have been reused with seqs above `seq`. If the sum could get too large, use the higher of the
      * two. */
@@ -131,6 +137,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct row_dele
     slot->state.delete_records++;
 }
 
+/* Replaces the channel's name in its delete records with a trace, until the steps run out. */
 static enum err anonymize_records(struct forget *forget)
 {
     struct msg *msg = forget->msg;
@@ -140,6 +147,9 @@ static enum err anonymize_records(struct forget *forget)
     while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter)) {
         struct row_delete_record record = *store_iter_delete_record(iter);
         uint64_t blocks = store_count_delete_blocks(&record);
+
+        /* Remove the record together with its index rows, whose keys have the name. Then write it again without the
+         * name. */
         store_remove_delete_record(msg->batch, slot->id, &record);
         slot_sub(slot, row_delete_record_hash(slot->id, &record));
         assert_in_tests(slot->state.delete_records > 0);
@@ -147,34 +157,42 @@ static enum err anonymize_records(struct forget *forget)
         record.channel.id = BYTES_NONE;
         record.trace = forget->trace;
         put_record(msg, slot, &record);
+
         forget->at.record_index = record.log_index;
         forget->steps += 1 + blocks / BLOCKS_PER_STEP;
     }
     return store_iter_done(iter);
 }
 
+/* Moves a dedup row to CHANNEL_FORGOTTEN, and records the progress. */
 static void anonymize_dedup_row(struct forget *forget, struct generation *generation, const struct store_row *old)
 {
     struct slot *slot = forget->slot;
     struct hash128 id = old->dedup_id;
     struct hash128 change = hash128_sub(row_dedup_hash(slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup),
                                         row_dedup_hash(slot->id, generation->id, old->channel, id, &old->dedup));
+
     store_remove_dedup(forget->msg->batch, slot->id, generation->id, old->channel, id);
     store_put_dedup(forget->msg->batch, slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup);
     generation->digest = hash128_add(generation->digest, change);
     slot_add(slot, change);
+
     forget->at.generation = generation->id;
     forget->at.id = id;
 }
 
+/* Moves the channel's dedup rows of one generation, until the steps run out. */
 static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
     struct store_raw_range range = {
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
+
+    /* Continue where the previous command has stopped. */
     if (generation->id < forget->at.generation)
         return OK;
     if (generation->id == forget->at.generation)
         range.from_id = forget->at.id;
+
     struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
     enum err err = OK;
     for (; err == OK && forget->steps < FORGET_STEPS_MAX && store_raw_next(raw); forget->steps++) {
@@ -183,12 +201,14 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
         if (err == OK)
             anonymize_dedup_row(forget, generation, &row);
     }
+
     enum err done = store_raw_done(raw);
     return err == OK ? done : err;
 }
 
 /* ---- rows that are removed -------------------------------------------------------------------- */
 
+/* Removes the row of one user in the channel, if there is one. */
 static enum err remove_user(struct forget *forget, struct bytes from_uid)
 {
     struct msg *msg = forget->msg;
@@ -202,6 +222,7 @@ static enum err remove_user(struct forget *forget, struct bytes from_uid)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* A visitor that only notes that there is a row, and stops. */
 static bool note_row(void *has_row, const struct row_ttl *row)
 {
     (void)row;
@@ -219,11 +240,13 @@ static enum err remove_ttls(struct forget *forget)
     bool has_row = false;
     enum err err =
         store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, 0, note_row, &has_row);
+
     if (has_row || err == ERR_CORRUPT)
         store_remove_ttls(msg->batch, forget->slot->id, forget->channel);
     return err == ERR_CORRUPT ? OK : err;
 }
 
+/* Removes the channel row, its deleted range and its ttls. Only its last seq stays, under a pseudonym. */
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
@@ -231,6 +254,8 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     assert(head->exists);
     assert(head->row.deleted_count == head->last_seq); /* its messages would stay without a channel */
     assert_in_tests(slot->state.channels > 0);
+
+    /* An empty channel has one deleted range, which covers all its seqs. */
     if (head->last_seq > 0) {
         struct row_deleted all;
         enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, 1, &all);
@@ -241,9 +266,11 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
         slot_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
         store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, 1);
     }
+
     slot_sub(slot, head->row_hash);
     store_remove_channel(msg->batch, slot->id, head->channel);
     slot->state.channels--;
+
     enum err err = remove_ttls(forget);
     return err == OK ? keep_last_seq(forget, head->last_seq) : err;
 }
@@ -253,18 +280,21 @@ static enum err change_rows(struct forget *forget, const struct head *head, cons
                             bool *ret_is_gone)
 {
     assert(forget->msg->touched_count == 0); /* the reads below do not see the open batch */
+
     struct slot_state *state = &forget->slot->state;
     enum err err = anonymize_records(forget);
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
         err = state->generations[i].rows == 0 ? OK : anonymize_dedup_rows(forget, &state->generations[i]);
     if (forget->steps >= FORGET_STEPS_MAX)
         return err; /* keep the user rows until the end, because a job finds the channel through them */
+
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
     *ret_is_gone = !command->has_more_users;
     return err == OK && *ret_is_gone ? remove_channel(forget, head) : err;
 }
 
+/* Adds the delete record that says that the channel is gone. */
 static void put_last_record(const struct forget *forget, const struct head *head, const struct entry *entry)
 {
     struct range all = {1, MAX(head->last_seq, 1)}; /* a record has at least one range */
@@ -278,6 +308,7 @@ static void put_last_record(const struct forget *forget, const struct head *head
                                        .origin = entry->command->forget.origin};
     record.trace.is_last = true;
     put_record(forget->msg, forget->slot, &record);
+
     if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){.logged = true, .deleted_at_ms = record.deleted_at_ms};
 }
@@ -289,13 +320,19 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     enum err err = head_get(msg, slot, command->channel, &head, why);
     if (err != OK)
         return err;
+
+    /* A channel row that was written after the plan may mean that the command's list of users is incomplete. */
     bool is_outdated = head->row.log_index > command->planned_at;
     bool has_messages = head->row.deleted_count != head->last_seq;
     if (!head->exists || is_outdated || has_messages)
         return OK;
+
     err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err != OK)
         return err;
+
+    /* A read can fail after some rows have changed. So keep a copy of the slot, to take back the digest and the
+     * counts. */
     bool is_gone = false;
     const struct slot before = *slot;
     struct forget forget = {.msg = msg,
@@ -313,20 +350,24 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
+
     if (command->users_count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
+
     head->row.forgotten = forget.at;
     if (is_gone)
         put_last_record(&forget, head, entry);
     else /* keep the row's log index, so that commands with the same planned_at still apply */
         head_put_row(msg, slot, head, head->row.log_index);
+
     if (slot->state.forgotten == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     slot->state_changed = true;
+
     if (msg->recent != NULL)
         recent_forget(msg->recent, slot->id, entry->index, head->channel);
     head_forget(msg, head);
@@ -339,6 +380,8 @@ enum err forget_check(struct msg *reader, struct slot *slot, const struct comman
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
     if (err == OK)
         err = rules_read(reader->store, reader->snapshot, slot->id, &reader->arena, &slot->rules, why);
+
+    /* FORGET reads and writes in turns, so run all of it, and discard its changes. */
     reader->batch = store_batch_new(reader->store); /* this batch is never written */
     if (err == OK)
         err = forget_apply(reader, slot, &(struct entry){.index = UINT64_MAX, .command = command}, why);

@@ -12,8 +12,8 @@
  * only between entries, so an entry can keep pointers to heads.
  *
  * Pages use the heads too, from other threads (head_copy). An entry changes a channel only after head_get, which raises
- * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a snapshot
- * has not changed since that snapshot, and is not being changed now.
+ * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a
+ * snapshot has not changed since that snapshot, and is not being changed now.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -25,6 +25,7 @@ enum {
     HEAD_OVERHEAD_BYTES = 96 /* estimate for a head's map entry and the allocator's padding */
 };
 
+/* Builds in `space` the key of a head in msg->heads: the slot, the channel's type, and its id. */
 static struct bytes head_key(uint32_t slot, struct channel channel, uint8_t space[HEAD_KEY_MAX])
 {
     memcpy(space, &slot, sizeof(slot));
@@ -97,6 +98,7 @@ static enum err read_fault(const struct head *head, enum err err, const char *wh
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
+/* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
     enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &head->row);
@@ -108,13 +110,17 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
         return read_fault(head, err, "row", why);
     if (head->row.retention.len > MSG_RETENTION_BYTES)
         return read_fault(head, ERR_CORRUPT, "settings", why);
+
     head->exists = true;
     head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
+
+    /* The slices of the row point into msg->value, which the next read overwrites. So the head keeps copies. */
     if (head->row.retention.len != 0)
         memcpy(head->retention, head->row.retention.data, head->row.retention.len);
     head->row.retention.data = head->retention;
     struct bytes skipped = head->row.skipped;
     head->row.skipped = skipped.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(skipped.data, skipped.len), skipped.len);
+
     head->last_seq = head->row.last_seq;
     head->last_timestamp_ms = head->row.last_timestamp_ms;
     head->totals = head->row.totals_at_last;
@@ -131,6 +137,7 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     enum err err = rows_find_newest(head_rows(msg, head), &msg->value, &last);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : read_fault(head, err, "last message", why);
+
     head->last_seq = last.seq;
     head->last_timestamp_ms = last.timestamp_ms;
     head->totals = last.totals;
@@ -166,10 +173,13 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
 {
     assert(channel.id.len >= 1);
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+
     uint8_t space[HEAD_KEY_MAX];
     struct bytes key = head_key(slot->id, channel, space);
     struct head *head = map_find(msg->heads, key);
     count(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
+
+    /* The caller is about to change the head, so head_copy must not use it for a snapshot from before this entry. */
     if (head != NULL) {
         lock_heads(msg);
         head->valid_from = slot->applied.index + 1;
@@ -179,6 +189,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
         *ret = head;
         return OK;
     }
+
     head = alloc_zero(sizeof(*head) + channel.id.len);
     head->slot = slot->id;
     memcpy(head->id_bytes, channel.id.data, channel.id.len);
@@ -188,6 +199,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
         head_free(head);
         return err;
     }
+
     head->bytes = (uint32_t)(sizeof(*head) + channel.id.len + key.len + head->row.skipped.len + HEAD_OVERHEAD_BYTES);
     count(&msg->heads_bytes, head->bytes);
     head->valid_from = slot->applied.index + 1;
@@ -205,11 +217,13 @@ void heads_publish(struct msg *msg)
     unlock_heads(msg);
 }
 
+/* Copies a channel row. The slices of *ret point into `space`. */
 static void copy_row(const struct row_channel *row, struct buf *space, struct row_channel *ret)
 {
     buf_clear(space);
     buf_append_bytes(space, row->retention);
     buf_append_bytes(space, row->skipped);
+
     *ret = *row;
     ret->retention = row->retention.len == 0 ? BYTES_NONE : bytes_of(space->data, row->retention.len);
     ret->skipped = row->skipped.len == 0 ? BYTES_NONE : bytes_of(space->data + row->retention.len, row->skipped.len);
@@ -220,6 +234,7 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
 {
     uint8_t key[HEAD_KEY_MAX];
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+
     lock_heads(msg);
     const struct head *head = map_find(msg->heads, head_key(slot, channel, key));
     bool is_valid =
@@ -248,6 +263,7 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     assert_in_tests(head->row.deleted_count <= head->last_seq);
     assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count);
     assert_in_tests(head->row.edited_count <= head->last_seq - head->row.deleted_count);
+
     if (head->exists) {
         slot_sub(slot, head->row_hash);
     } else {
@@ -258,6 +274,7 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
         slot->state.channels++;
         slot->state_changed = true;
     }
+
     head->row.log_index = index;
     head->row.last_seq = head->last_seq;
     head->row.last_timestamp_ms = head->last_timestamp_ms;
@@ -289,6 +306,8 @@ enum err heads_trim(struct msg *msg, struct why *why)
 {
     while (atomic_load(&msg->heads_bytes) > msg->heads_max_bytes) {
         struct head *head = CONTAINER_OF(list_first(&msg->heads_lru), struct head, lru);
+
+        /* An evicted head is loaded again from the store, which must then have its changes. */
         if (head_is_changed(msg, head)) {
             enum err err = msg_apply_flush(msg, why);
             if (err != OK)
@@ -302,7 +321,10 @@ enum err heads_trim(struct msg *msg, struct why *why)
 void heads_forget(struct msg *msg, uint32_t slot)
 {
     struct list *next;
+
+    /* From here on, head_copy refuses snapshots that were taken before. The slot's log indexes may repeat. */
     atomic_fetch_add(&msg->heads_epoch, 1);
+
     for (struct list *at = msg->heads_lru.next; at != &msg->heads_lru; at = next) {
         struct head *head = CONTAINER_OF(at, struct head, lru);
         next = at->next;

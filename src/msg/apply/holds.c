@@ -46,11 +46,13 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)
         return err;
+
     /* The payload of a refused edit has no delete record, and a name in DROP_SENDERS may have no row. So schedule their
      * purge from the Raft log. */
     if (entry->command->kind == COMMAND_EDIT || entry->command->kind == COMMAND_DROP_SENDERS)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
+
     struct msg_result *result = entry->result;
     if (result != NULL) {
         result->edited.err = result->deleted.err = ERR_HELD;

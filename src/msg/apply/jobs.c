@@ -2,18 +2,19 @@
 /*
  * Applies DELETE_JOB, the command that begins, ends or cancels a job that deletes the messages of a selection.
  *
- * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and then
- * END. END removes the job's users from the index of users (users.c), and their names from the job's own row, unless
- * the user stays blocked. It does not wait for replicas that are down: the slot's proof (proof.c) tells when all have
- * applied it.
+ * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and
+ * then END. END removes the job's users from the index of users (users.c), and their names from the job's own row,
+ * unless the user stays blocked. It does not wait for replicas that are down: the slot's proof (proof.c) tells when all
+ * have applied it.
  *
  * A job that a legal hold has kept from finishing ends with END_HELD instead. The index of users then keeps its rows,
  * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
  * years. So the slot keeps the row of the held job that long: see jobs_renew.
  *
- * In place of the names that it loses, an ended job keeps the numbers of the channels that they selected, and of the rows that
- * it leaves in the index of users. A number does not reveal a name, but lets an undo see which messages the job had asked for.
- * It also keeps the numbers of the channels in which its users had written, so that its purge need take no others.
+ * In place of the names that it loses, an ended job keeps the numbers of the channels that they selected, and of the
+ * rows that it leaves in the index of users. A number does not reveal a name, but lets an undo see which messages the
+ * job had asked for. It also keeps the numbers of the channels in which its users had written, so that its purge need
+ * take no others.
  *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  */
@@ -45,6 +46,7 @@ enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_
     return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", source.slot);
 }
 
+/* The state of a search in an index of jobs. */
 struct search {
     struct job_source source;
     struct job_range range;
@@ -53,15 +55,18 @@ struct search {
     enum err err;
 };
 
+/* Reads the job of an index entry into search->found. Returns whether the search continues. */
 static bool add_found(void *arg, const struct job_entry *entry)
 {
     struct search *search = arg;
     struct job_rows *found = &search->found;
     if (entry->number > search->last_number)
         return false;
+
     if (found->count == found->capacity)
         found->rows =
             arena_grow(search->source.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
+
     search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], NULL);
     found->count += search->err == OK;
     return search->err == OK;
@@ -75,6 +80,7 @@ static enum err run_search(struct search *search, struct job_rows *ret, struct w
         err = search->err;
     if (err == ERR_NOT_FOUND)
         err = ERR_CORRUPT; /* a row and its index entries are written and removed in one batch */
+
     *ret = search->found;
     return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", source.slot);
 }
@@ -89,6 +95,8 @@ enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows
     struct job_rows found;
     enum err err = jobs_find(source, jobs_with_id_hash(job_id_hash(id)), &found, why);
     *ret = (struct job_rows){0};
+
+    /* Different ids can have the same hash. */
     for (uint32_t i = 0; err == OK && i < found.count && ret->count == 0; i++)
         if (bytes_is_equal(found.rows[i].job, id))
             *ret = (struct job_rows){&found.rows[i], 1, 1};
@@ -155,7 +163,7 @@ bool msg_has_running_erasure(struct msg *msg)
     return atomic_load(&msg->running_erasures) > 0;
 }
 
-/* slot NULL: the entry is only read. */
+/* Blocks the user of an entry of the index of blocking jobs. If the slot is NULL, the entry is only read. */
 static bool load_block(void *slot_or_null, const struct job_entry *entry)
 {
     struct slot *slot = slot_or_null;
@@ -164,6 +172,7 @@ static bool load_block(void *slot_or_null, const struct job_entry *entry)
     return true;
 }
 
+/* Reads the running jobs and the blocked users into `slot`. If slot is NULL, it only makes the reads. */
 static enum err load(struct msg *msg, struct job_source source, struct slot *slot, struct why *why)
 {
     struct job_rows running;
@@ -172,6 +181,7 @@ static enum err load(struct msg *msg, struct job_source source, struct slot *slo
         return err;
     for (uint32_t i = 0; slot != NULL && i < running.count; i++)
         add_running(msg, slot, &running.rows[i]);
+
     err =
         store_visit_jobs(source.store, source.snapshot, source.slot, jobs_all_of(JOB_INDEX_BLOCKING), load_block, slot);
     return err == OK ? OK : why_set(why, err, "cannot read the blocked users of slot %u", source.slot);
@@ -201,6 +211,7 @@ static void put_job(struct msg *msg, struct slot *slot, const struct entry *entr
     assert(old != NULL || row->log_index == entry->index); /* a job covers the entries before its BEGIN */
     row->changed_index = entry->index;
     row->changed_ms = entry->command->time_ms;
+
     if (old != NULL)
         slot_sub(slot, row_delete_job_hash(slot->id, old));
     slot_add(slot, row_delete_job_hash(slot->id, row));
@@ -209,9 +220,12 @@ static void put_job(struct msg *msg, struct slot *slot, const struct entry *entr
 
 static bool has_room_for_job(const struct msg *msg, const struct slot *slot, const struct selection *selection)
 {
+    /* A job begins in slot 0 first. The other slots allow more, because a refusal there leaves the job incomplete. */
     uint64_t factor = slot->id == 0 ? 1 : RUNNING_ELSEWHERE_FACTOR;
     if (slot->running_jobs >= factor * running_jobs_max(msg->slot_count))
         return false;
+
+    /* The limit on names spares jobs of one user, so that large jobs do not keep ordinary erasures out. */
     return selection_count_users(selection) <= 1 || slot->running_names_bytes < factor * RUNNING_NAMES_MAX_BYTES;
 }
 
@@ -238,6 +252,7 @@ static struct msg_job_result begin(struct msg *msg, struct slot *slot, const str
         return (struct msg_job_result){.began_ms = known->rows[0].began_ms};
     if (!has_room_for_job(msg, slot, &command->selection))
         return (struct msg_job_result){.is_busy = true};
+
     struct row_delete_job row = {.log_index = entry->index,
                                  .job = command->job,
                                  .selection = command->selection,
@@ -247,6 +262,7 @@ static struct msg_job_result begin(struct msg *msg, struct slot *slot, const str
                                  .is_partial = slot->id == 0,
                                  .origin = command->origin,
                                  .began_ms = command->began_ms != 0 ? command->began_ms : entry->command->time_ms};
+
     put_job(msg, slot, entry, NULL, &row);
     add_running(msg, slot, &row);
     if (row.blocks)
@@ -281,6 +297,7 @@ static enum err list_channels_with_id(struct job_source source, const struct sel
     struct store_value value;
     enum err err = OK;
     store_value_init(&value);
+
     for (uint32_t type = 0; type <= UINT8_MAX && (err == OK || err == ERR_NOT_FOUND); type++) {
         const struct channel channel = {(uint8_t)type, selection->channel_id};
         if (!selection_has_channel(selection, channel))
@@ -291,6 +308,7 @@ static enum err list_channels_with_id(struct job_source source, const struct sel
         if (err == OK)
             buf_put_le64(numbers, row.number);
     }
+
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -336,6 +354,9 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     struct buf ids = BUF_INIT;
+
+    /* A job that removes its user rows leaves none, so its list is empty. Otherwise ask for one row more than a list
+     * may have, to notice if they are too many. */
     bool removes_rows = row->state == DELETE_JOB_DONE && job_covers_whole_users(row);
     enum err err = removes_rows ? OK : user_channels_list(source.store, source.slot, row, JOB_LIST_MAX + 1, &ids, why);
     if (err == OK && row->selection.from_uid.len > 0 && ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
@@ -398,7 +419,7 @@ static enum err list_user_channels(struct job_source source, struct row_delete_j
     return why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
 }
 
-/* Notes in the row of a job that ends what its names have selected. */
+/* Records in the row of an ending job what its names have selected, because the row is about to lose these names. */
 static enum err list_selected(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     enum err err = list_channels(source, row, why);
@@ -417,6 +438,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     if (err != OK)
         return err;
 
+    /* Only a job that has deleted all its messages removes its rows from the index of users. */
     if (row->state == DELETE_JOB_DONE) {
         assert(command->step == DELETE_JOB_END); /* after any other end, a later job needs the index of users */
         struct hash128 gone;
@@ -455,17 +477,21 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial &&
         row.awaits_lift == old->awaits_lift)
         return OK;
+
     assert(row.state == old->state || old->state == DELETE_JOB_RUNNING); /* a job ends once */
     enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
     if (err != OK)
         return err;
+
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
+
     /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
      * themselves may still be in the files. Purge also after each later change of the job, because the floor
      * passes a job only when its last change is purged (msg_find_unpurged_job). */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+
     bool may_keep_name = row.state == DELETE_JOB_RUNNING || row.blocks;
     assert(may_keep_name || row.selection.from_uid.len == 0);
     put_job(msg, slot, entry, old, &row);
@@ -478,6 +504,7 @@ struct concerned {
     struct bytes unblocked; /* the user whose last block it lifts; empty: none */
 };
 
+/* Reads the jobs that a command concerns, and finds the user whom it unblocks. */
 static enum err read_concerned(struct job_source source, const struct command_delete_job *command,
                                struct concerned *ret, struct why *why)
 {
@@ -486,9 +513,12 @@ static enum err read_concerned(struct job_source source, const struct command_de
         ret->unblocked = command->selection.from_uid;
         return jobs_find(source, jobs_blocking(ret->unblocked), &ret->jobs, why);
     }
+
     enum err err = jobs_find_id(source, command->job, &ret->jobs, why);
     if (err != OK || ret->jobs.count == 0)
         return err;
+
+    /* A CANCEL unblocks the user only if no other job blocks them too. */
     bool lifts_block = command->step == DELETE_JOB_CANCEL && ret->jobs.rows[0].blocks;
     if (!lifts_block)
         return OK;
@@ -509,6 +539,7 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
         err = read_concerned(source_of(msg, slot->id), command, &concerned, why);
     if (err != OK)
         return err;
+
     if (command->step == DELETE_JOB_BEGIN) {
         struct msg_job_result result = begin(msg, slot, entry, &concerned.jobs);
         if (entry->result != NULL)
@@ -519,11 +550,16 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     }
     if (err != OK)
         return err;
+
     if (concerned.unblocked.len > 0)
         blocks_set(msg->blocks, slot->id, concerned.unblocked, false);
+
     /* The command leaves names in the Raft log or in old rows, and has no delete record. So schedule a purge. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
+
+    /* A job that has ended may have removed user rows. Drop the cached ones, and make the next lookup write the open
+     * batch. */
     users_forget(msg);
     msg->users_removed_batch_no = msg->batch_no;
     return OK;
@@ -592,15 +628,20 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     /* The jobs are in the order in which they began, and most records are older than all of them. */
     if (running->count == 0 || record->log_index < running->rows[0].log_index || record->trace.is_last)
         return;
+
+    /* A job's deletes have its id as their request id. Skip those that its row already counts. */
     const struct row_delete_job *old = find_by_id(running, record->origin.request_id);
     if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
         return;
+
+    /* Change a copy, because jobs_put_counts needs the old row too. */
     struct row_delete_job *row = map_find_u64(counted, old->log_index);
     if (row == NULL) {
         row = arena_alloc(&msg->arena, sizeof(*row));
         *row = *old;
         map_put_u64(counted, old->log_index, row);
     }
+
     row->deletes++;
     row->messages += record->deleted_count;
     row->last_index = record->log_index;

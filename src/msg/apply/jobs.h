@@ -38,8 +38,9 @@ MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct
  * block no user, and last changed in between. */
 MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
-/* Writes the rows of held jobs again, so that they stay for another retention of the delete log. If the slot has no
- * legal hold, that is the last time. Deltas and backups see an ordinary change of these rows. */
+/* Writes the rows of jobs that a legal hold has stopped again, so that they stay until the floor passes them once
+ * more. If the slot has no legal hold left, that is the last time. Deltas and backups see an ordinary change of
+ * these rows. */
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);

@@ -8,7 +8,7 @@
  *   - The state in memory (slots, heads, fresh dedup rows) is that after the last entry applied. The state in
  *     the store is that after the last flush.
  *   - An entry never reads a row from the store that the open batch changes. It finds the changes of appends in the
- *   cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first. */
+ *     cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,20 +24,26 @@ struct msg *msg_new(const struct msg_options *options)
     assert(options->store != NULL);
     assert(options->slot_count >= 1);
     assert(options->slot_count <= SLOTS_MAX);
+
     struct msg *msg = alloc_zero(sizeof(*msg));
     msg->store = options->store;
     msg->slot_count = options->slot_count;
+
+    /* The cache of user rows gets an eighth of the memory. The heads share the rest with the sets of dedup ids. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
     msg->batch_max_bytes = options->batch_max_bytes != 0 ? options->batch_max_bytes : BATCH_MAX_BYTES;
+
     msg->slots = alloc_array(msg->slot_count, sizeof(*msg->slots));
     msg->touched_slots = alloc_array(msg->slot_count, sizeof(*msg->touched_slots));
     msg->batch = store_batch_new(msg->store);
     msg->batch_no = 1;
+
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
     msg->blocks = blocks_new(msg->slot_count);
+
     heads_init(msg);
     arena_init(&msg->fresh_arena);
     arena_init(&msg->arena);
@@ -51,11 +57,13 @@ void msg_free(struct msg *msg)
 {
     if (msg == NULL)
         return;
+
     for (uint32_t i = 0; i < msg->slot_count; i++)
         slot_free(msg, msg->slots[i]);
     free(msg->slots);
     free(msg->job_user_counts);
     free(msg->touched_slots);
+
     blocks_free(msg->blocks);
     recent_free(msg->recent);
     expiry_done(msg);
@@ -76,8 +84,11 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
 {
     if (msg->touched_count == 0)
         return OK;
+
     /* A part of an entry must not reach the store without its applied index. */
     assert(store_batch_count(msg->batch) == msg->finished_changes);
+
+    /* The applied index and the digest of each slot go into the same batch as its rows. */
     struct arena arena;
     arena_init(&arena);
     for (uint32_t i = 0; i < msg->touched_count; i++) {
@@ -90,9 +101,12 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
         slot->state_changed = false;
     }
     arena_done(&arena);
+
+    /* A new batch number marks all heads as unchanged, without visiting them. */
     msg->touched_count = 0;
     msg->batch_no++;
     dedup_forget_fresh(msg);
+
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, false, why);
     msg->finished_changes = 0;
@@ -115,6 +129,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
     slot->applied.term = term;
     recent_end_entry(msg->recent, slot->id, index);
     slot_touch(msg, slot);
+
     if (store_batch_bytes(msg->batch) > msg->batch_max_bytes) {
         enum err err = msg_apply_flush(msg, why);
         if (err != OK)
@@ -128,6 +143,7 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     const struct hold *hold = hold_against(slot, entry->command);
     if (hold != NULL)
         return hold_refuse(msg, slot, entry, hold, why);
+
     switch ((enum command_kind)entry->command->kind) {
     case COMMAND_APPEND:
         return append_apply(msg, slot, entry, why);
@@ -209,6 +225,7 @@ static void purge_absent_names(struct msg *msg, const struct slot *slot, const s
                                (struct row_purge_marker){entry->index, command->time_ms});
 }
 
+/* Applies an entry whose command is decoded. *ret_result is as in msg_apply. */
 static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *entry, struct msg_result **ret_result,
                               struct why *why)
 {
@@ -218,6 +235,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         entry->result->log_index = entry->index;
         entry->result->term = entry->term;
     }
+
     const struct hash128 digest = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
@@ -229,10 +247,12 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     }
     if (err == OK && entry->command->kind == COMMAND_FORGET)
         err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */
+
     if (err != OK) {
         msg_result_free(entry->result);
         return err;
     }
+
     if (ret_result != NULL)
         *ret_result = entry->result;
     return OK;
@@ -243,11 +263,13 @@ enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t t
 {
     assert(msg->snapshot == NULL);
     assert(!msg->is_ahead);
+
     struct slot *slot;
     enum err err = slot_open(msg, slot_id, &slot, why);
     if (err != OK)
         return err;
     assert(index > slot->applied.index);
+
     arena_clear(&msg->arena);
     struct command decoded;
     err = command_decode(command, &msg->arena, &decoded, why);

@@ -9,6 +9,7 @@
 #include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
+/* Reads the rows that floor_apply would read: delete records, jobs and proofs. */
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
                             struct why *why)
 {
@@ -16,6 +17,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     enum err err = slot_read_state(reader->store, reader->snapshot, slot, &state, why);
     if (err != OK)
         return err;
+
     struct floor floor = floor_raised(state.floor, command, UINT64_MAX);
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(state.floor, floor, part);
@@ -27,15 +29,19 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     }
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
+
     err = floor_read_jobs(reader, slot, state.floor, floor, &(struct expired_jobs){0}, &(struct job_rows){0}, why);
     return err == OK ? proofs_remove_old(reader->store, NULL, slot, floor.requested, &(struct hash128){0}, why) : err;
 }
 
+/* Makes the reads of a command, without changing anything. */
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
 {
+    /* A stand-in for the slot. Its applied index is the highest possible, so that no message seems to be above it. */
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
     struct consumers consumers;
     struct head *head;
+
     switch ((enum command_kind)command->kind) {
     case COMMAND_APPEND:
         return append_check(reader, &slot, &command->append, why);
@@ -67,6 +73,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     return OK;
 }
 
+/* Makes *ret a reader on a new snapshot of msg's store. End it with reader_close. */
 static void reader_open(struct msg *ret, const struct msg *msg)
 {
     *ret = (struct msg){
@@ -103,10 +110,12 @@ enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, 
     return err;
 }
 
+/* Makes the lookups for one message of an append. */
 static enum err read_message(struct msg *reader, struct slot *slot, const struct command_append *append,
                              struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
+
     /* A substitute for the head in the apply thread's cache, which this thread must not use. With these values, the
      * lookups below skip no read. */
     struct head cached = {.slot = slot->id,
@@ -114,13 +123,17 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
                           .exists = true,
                           .row = {.deleted_count = 1, .last_seq = MSG_SEQ_MAX}};
     struct head *head = &cached;
+
     struct dedup_hit hit;
     struct original_found found = {0};
     uint64_t seq_base = 0;
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
+
     if (err == OK && part->originals != NULL)
         err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
                                &part->originals[missing.message], &found, why);
+
+    /* A result with a seq means that the original has decided. Apply then reads nothing more for this message. */
     if (err != OK || found.result.seq != 0)
         return err;
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
@@ -143,16 +156,22 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     struct command command;
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
     reader_open(&reader, msg);
+
     enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
         err = read_slot(&reader, id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
+
+    /* Without a list of missing messages, read all that the command needs. */
     if (err == OK && encoded.len > 0 && missing->count == 0)
         err = check_command(&reader, id, &command, why);
+
+    /* Otherwise read this thread's share of the list. */
     uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
     for (uint64_t i = (uint64_t)missing->count * share / shares; err == OK && i < end; i++)
         err = read_message(&reader, &slot, &command.append, missing->messages[i], why);
+
     reader_close(&reader);
     return err;
 }
@@ -173,9 +192,11 @@ bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
     if (blocks_is_empty(msg->blocks) || command_kind_of(encoded) != COMMAND_EDIT)
         return false;
+
     struct arena arena;
     struct command command;
     arena_init(&arena);
+
     bool was_forbidden = store_forbid_waiting(true);
     bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_edit_blocked(msg, slot, &command);
     store_forbid_waiting(was_forbidden);
@@ -195,17 +216,22 @@ struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
     if (command_kind_of(encoded) != COMMAND_APPEND)
         return NULL;
+
     struct arena arena;
     struct command command;
     struct msg reader;
     arena_init(&arena);
     bool is_valid = command_decode(encoded, &arena, &command, NULL) == OK;
+
+    /* Only an import needs rows. The blocked users are in memory. */
     bool reads_rows = is_valid && has_originals(&command.append);
     if (reads_rows)
         reader_open(&reader, msg);
+
     bool has_changed =
         is_valid && withhold_payloads(reads_rows ? &reader : NULL, msg->blocks, slot, &command.append, &arena);
     struct blob *ret = has_changed ? command_encode(&command) : NULL;
+
     if (reads_rows)
         reader_close(&reader);
     arena_done(&arena);

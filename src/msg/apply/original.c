@@ -44,8 +44,12 @@ enum err original_check_time(const struct command_original *original, uint64_t l
 
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit)
 {
+    /* With only an import position, another payload under the same client_msg_no is another message. */
     if (original->seq == 0)
         return original->import_position.count != 0 && hit->reused;
+
+    /* A message with a new original seq is new: its source has used the client_msg_no twice. But if the first message
+     * is deleted or edited, only a later timestamp shows that this is not the old text again. */
     return original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited);
 }
 
@@ -60,6 +64,7 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
 {
     if (original->import_position.count == 0)
         return false;
+
     if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
     else if (original->seq == 0 && is_forgotten)
@@ -77,6 +82,7 @@ bool original_is_skipped(const struct slot *slot, const struct head *head, uint6
         return found->result.deleted || found->result.edited;
     if (original->import_position.count == 0)
         return false;
+
     bool is_forgotten = head->last_seq == 0 && seq_base != slot->state.seq_base;
     return is_forgotten || !import_position_is_after(original->import_position, head->row.import_position);
 }
@@ -93,6 +99,8 @@ static enum err read_deleted_range(struct msg *msg, const struct head *head, uin
     return OK;
 }
 
+/* Sets ret->tail to the deleted range that a hole would extend. Also sets ret->result if the hole is refused or a
+ * duplicate. */
 static enum err look_up_hole(struct msg *msg, const struct head *head, const struct command_original *hole,
                              struct original_found *ret, struct why *why)
 {
@@ -101,6 +109,9 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
     if (hole->seq > head->last_seq)
         return head->row.last_seq < head->last_seq ? OK
                                                    : read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
+
+    /* The hole begins at a seq that the channel has used. One deleted range must cover all its seqs up to the last
+     * one. */
     enum err err = read_deleted_range(msg, head, hole->seq, &ret->tail, why);
     if (ret->tail.end < MIN(hole->end_seq, head->last_seq))
         ret->result = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = MAX(hole->seq, ret->tail.end + 1)};
@@ -109,6 +120,8 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
     return err;
 }
 
+/* Compares an imported message with what the channel has at its original seq, and sets the result (see the top of
+ * this file). */
 static enum err compare(struct msg *msg, const struct head *head, const struct message_body *message,
                         const struct command_original *original, struct msg_append_result *ret, struct why *why)
 {
@@ -122,15 +135,20 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         if (searched != OK)
             return searched;
     }
+
+    /* The seq is deleted. A message that is later than the channel's last timestamp cannot be the deleted one. */
     if (original->seq <= deleted_range.end) {
         *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
         if (original->timestamp_ms > head->last_timestamp_ms)
             *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .deleted = ret->deleted};
         return OK;
     }
+
     if (err != OK)
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
                        original->seq, head->slot);
+
+    /* The seq has a message. If that is a later version, the payloads cannot be compared. */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -139,6 +157,7 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
                            bytes_is_equal(row.body.client_msg_no, message->client_msg_no) &&
                            row.body.expire_s == message->expire_s;
     bool is_same = has_same_time && has_same_fields && (is_edited || is_same_version);
+
     *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .edited = is_edited};
     if (is_same)
         *ret = (struct msg_append_result){.seq = original->seq,
@@ -171,11 +190,14 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     uint64_t seq = original->seq;
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
+
     if (seq == 0) {
         if (original->import_position.count == 0)
             look_up_time(head, original, &ret->result);
         return OK;
     }
+
+    /* In a new channel, the seqs up to seq_base are skipped. Any other channel has a list of its skipped seqs. */
     bool is_skipped = seq <= seq_base;
     if (head->last_seq != 0)
         is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;
@@ -183,12 +205,17 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
         ret->result = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = seq, .deleted = !is_hole};
         return OK;
     }
+
     if (!is_hole && seq > head->last_seq)
         return OK;
+
+    /* The reads below do not see the open batch. A hole reads only deleted ranges, so new messages there do not
+     * matter to it. */
     bool is_in_batch = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed(msg, head);
     enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
     if (err != OK)
         return err;
+
     if (is_hole)
         return look_up_hole(msg, head, original, ret, why);
     return compare(msg, head, message, original, &ret->result, why);
@@ -199,8 +226,11 @@ bool original_is_settled(const struct command_original *original, const struct o
 {
     if (original->seq == 0)
         return false;
+
     if (found->result.err != OK && refusal->err == OK)
         *refusal = found->result;
+
+    /* result.seq is not 0 if original_look_up has decided. A message with a new seq shares the part's first refusal. */
     *ret = found->result.seq != 0 ? found->result : *refusal;
     return ret->seq != 0;
 }

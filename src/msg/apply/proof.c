@@ -3,21 +3,23 @@
  * Applies PROOF, which records in the slot what its leader has learned from all nodes: up to which log index they have
  * applied the log, up to which they have purged its erasures, and up to which they have purged all its deletes.
  *
- * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So the
- * values never go back, and whoever reads them need not ask any other node. Each rise of the last two values
- * also leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
+ * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So
+ * the values never go back, and whoever reads them need not ask any other node. Each rise of the last two values also
+ * leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
  */
 #include "msg/apply/proof.h"
 
 #include "msg/apply/state.h"
 #include "msg/jobs.h"
 
+/* Sets the slot value `key` and its copy *recorded to `index`, if that is higher. */
 static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *recorded, uint64_t index)
 {
     if (index > *recorded)
         slot_put_index(msg, slot, key, recorded, index);
 }
 
+/* Writes a proof: all nodes have purged the deletes of `scope` up to the log index `purged`. */
 static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry, enum purge_scope scope,
                     uint64_t purged)
 {
@@ -74,11 +76,13 @@ struct proof_removal {
     struct hash128 gone;
 };
 
+/* Visits the proofs up to the floor in order, and removes the one before each. So the last of them stays. */
 static bool remove_previous(void *arg, const struct row_proof *row)
 {
     struct proof_removal *removal = arg;
     if (row->log_index > removal->floor)
         return false;
+
     if (removal->previous.log_index != 0 && removal->batch != NULL) {
         removal->gone = hash128_add(removal->gone, row_proof_hash(removal->slot, &removal->previous));
         store_remove_proof(removal->batch, removal->slot, &removal->previous);
@@ -96,6 +100,7 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
         removal.previous = (struct row_proof){0};
         err = store_visit_proofs(store, NULL, slot, scope, 0, remove_previous, &removal);
     }
+
     *ret_gone = removal.gone;
     return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);
 }
@@ -107,12 +112,15 @@ enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum 
     struct slot_state state;
     struct row_proof row = {0};
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
+
+    /* If the slot is purged that far, the first proof that covers log_index says when. */
     if (err == OK && log_index <= proven_purged(state.proven, scope)) {
         err = proofs_find(msg->store, snapshot, slot, scope, log_index, &row);
         if (err != OK)
             err = why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read a proof of slot %u", slot);
     }
     store_snapshot_free(msg->store, snapshot);
+
     if (err == OK)
         *ret = (struct msg_proof){log_index <= state.proven.applied, row.log_index != 0, row.time_ms, row.replicas};
     return err;

@@ -10,8 +10,8 @@
 MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               enum purge_scope scope, uint64_t log_index, struct row_proof *ret);
 /* Adds to the batch the removal of the proofs that were recorded up to the log index `floor`, except the last of
- * each scope. That one still covers the jobs that stay below the floor because they block a user. With batch NULL, only reads the
- * rows. Sets *ret_gone to the sum of their hashes. Errors: those of store_visit_proofs */
+ * each scope. That one still covers the jobs that stay below the floor because they block a user. With batch NULL,
+ * only reads the rows. Sets *ret_gone to the sum of their hashes. Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                     struct hash128 *ret_gone, struct why *why);
 

@@ -36,7 +36,8 @@ struct drop_plan {
     uint64_t removable; /* see senders_find_removable */
 };
 
-/* Removing such a row would hide nothing. And a job that forgets the channels of a user needs it to find "dm-ann-bob". */
+/* Removing such a row would hide nothing, because the channel's id still has the name. And a job that forgets the
+ * channels of the user "ann" needs the row to find the channel "dm-ann-bob". */
 bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 {
     return memmem(channel.id.data, channel.id.len, from_uid.data, from_uid.len) != NULL;
@@ -55,8 +56,8 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     uint64_t removable = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* The deletes before such a mark are all at or below the floor. Unless the slot is purged up to the floor, it must be
-     * purged up to the mark. */
+    /* The deletes before such a mark are all at or below the floor. Unless the slot is purged up to the floor, it must
+     * be purged up to the mark. */
     if (state->proven.purged < state->floor.index)
         removable = MIN(removable, state->proven.purged);
 
@@ -185,6 +186,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         if (!sender->exists || sender->may_have_message)
             continue;
 
+        /* The first command that names a row marks it. A later one removes it, once the mark is old enough. */
         if (!sender->row.is_idle) {
             mark_row(msg, slot, entry, sender);
         } else if (sender->row.idle_index <= plan.removable) {
@@ -193,7 +195,8 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         }
     }
 
-    /* A name leaves the Raft log with the purge that follows the removal of its row. One without a row needs its own. */
+    /* A name leaves the Raft log with the purge that follows the removal of its row. A name without a row needs a
+     * purge of its own. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (lacks_row)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);

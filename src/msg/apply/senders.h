@@ -6,8 +6,8 @@
 
 #include "msg/apply/state.h"
 
-/* A command marks no row if the channel has got more than this since the leader read it. All replicas must use the same
- * values. */
+/* Limits on the messages that a channel has received since the leader read it. Above them, a command does not read
+ * these messages, and changes no row. All replicas must use the same values. */
 enum { SENDERS_TAIL_MAX = 10000, SENDERS_TAIL_MAX_BYTES = 16 << 20 };
 
 /* Whether the row of this user stays as long as the channel, because the channel's id contains the name. */

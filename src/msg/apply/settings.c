@@ -31,20 +31,24 @@ void floor_encode(struct floor floor, struct buf *out)
         floor_fields(&codec, &floor);
 }
 
+/* Writes the slot's new floor, and replaces the old one in the digest. */
 static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 {
     /* A floor that goes back would promise delete records that are gone. */
     assert(floor.index >= slot->state.floor.index);
     assert(floor.requested >= slot->state.floor.requested);
     assert(floor.requested <= floor.index); /* floor_decode requires it */
+
     struct buf buf = BUF_INIT;
     floor_encode(slot->state.floor, &buf);
     slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
+
     buf_clear(&buf);
     floor_encode(floor, &buf);
     slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf));
     buf_done(&buf);
+
     slot->state.floor = floor;
 }
 
@@ -81,6 +85,8 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
     return err == OK ? jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), ret_running, why) : err;
 }
 
+/* Raises the slot's floor to `floor`, and removes the delete records, proofs and ended jobs that it passes. Adds the
+ * number of removed records to *ret_removed. */
 static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                                uint64_t *ret_removed, struct why *why)
 {
@@ -91,6 +97,9 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         err = floor_read_jobs(msg, slot->id, slot->state.floor, floor, &expired, &running, why);
     if (err != OK)
         return err;
+
+    /* Remove the records. A running job first takes its own into its counts, because they can then not be counted
+     * from the delete log. */
     struct hash128 gone = {0};
     struct map *counted = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
@@ -102,6 +111,7 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
                 floor.kept_count++;
                 continue;
             }
+
             assert_in_tests(part != 0 || floor.kept_count > 0);
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
@@ -112,6 +122,9 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         }
         err = store_iter_done(iter);
     }
+
+    /* The proofs are the last read. The jobs change the slot's digest at once, so they come when nothing can fail
+     * any more. */
     struct hash128 proofs = {0};
     if (err == OK)
         err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs, NULL);
@@ -122,10 +135,12 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         jobs_put_counts(msg, slot, &running, counted, entry);
     }
     map_free(counted, NULL);
+
     if (err != OK) {
         entry_discard(msg);
         return why_set(why, err, "cannot read the delete log of slot %u", slot->id);
     }
+
     slot_sub(slot, gone);
     put_floor(msg, slot, floor);
     assert_in_tests(*ret_removed + floor.kept_count <= slot->state.delete_records);
@@ -141,6 +156,7 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
     enum err err = OK;
     if (floor.index > old.index || floor.requested > old.requested)
         err = remove_records(msg, slot, floor, entry, &removed, why);
+
     if (err == OK && entry->result != NULL) {
         entry->result->floor = floor.index;
         entry->result->removed = removed;
@@ -155,11 +171,14 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     enum err err = head_get(msg, slot, set->channel, &head, why);
     if (err != OK)
         return err;
+
+    /* Removing the limits of a channel that does not exist must not create it. */
     bool none = set->max_age_ms == 0 && set->max_messages == 0 && set->max_bytes == 0;
     if (!head->exists && none)
         return OK;
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
+
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, set->max_age_ms);
     buf_put_le64(&buf, set->max_messages);
@@ -167,6 +186,7 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     static_assert(MSG_RETENTION_BYTES == 24, "three le64");
     memcpy(head->retention, buf.data, MSG_RETENTION_BYTES);
     buf_done(&buf);
+
     head->row.retention = none ? BYTES_NONE : bytes_of(head->retention, MSG_RETENTION_BYTES);
     head_put_row(msg, slot, head, entry->index);
     if (!none)
@@ -201,6 +221,7 @@ enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *e
         slot->state.members_hash = hash;
         slot->state.members_revision++;
     }
+
     if (entry->result != NULL) {
         entry->result->members_err = fits ? OK : ERR_CONFLICT;
         entry->result->members_revision = slot->state.members_revision;

@@ -60,6 +60,7 @@ void slot_touch(struct msg *msg, struct slot *slot)
     msg->touched_slots[msg->touched_count++] = slot->id;
 }
 
+/* Writes or reads the value GENERATIONS. */
 static void generations_fields(struct codec *codec, struct slot_state *state)
 {
     codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
@@ -68,6 +69,7 @@ static void generations_fields(struct codec *codec, struct slot_state *state)
         CODEC_NUMBERS(codec, &state->generations[i].id, &state->generations[i].started_ms);
 }
 
+/* Writes or reads the value STATE. To read it, `state` must already have its generations. */
 static void counts_fields(struct codec *codec, struct slot_state *state)
 {
     uint32_t count = state->generations_count;
@@ -82,6 +84,7 @@ static void counts_fields(struct codec *codec, struct slot_state *state)
 
 typedef void state_fields(struct codec *codec, struct slot_state *state);
 
+/* Returns in arena what `fields` writes for the state. */
 static struct bytes encode(state_fields *fields, const struct slot_state *state, struct arena *arena)
 {
     struct buf buf = BUF_INIT;
@@ -126,16 +129,20 @@ struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struc
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index)
 {
     assert(store_is_replicated_key(key)); /* no other value belongs in the digest */
+
+    /* A value of 0 is not stored, and so is not in the digest. */
     struct buf buf = BUF_INIT;
     if (*at != 0) {
         buf_put_le64(&buf, *at);
         slot_sub(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
         buf_clear(&buf);
     }
+
     buf_put_le64(&buf, index);
     slot_add(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, key, buf_bytes(&buf));
     buf_done(&buf);
+
     *at = index;
 }
 
@@ -190,6 +197,7 @@ enum err slot_read_proven(struct store *store, const struct store_snapshot *snap
 {
     struct store_value value;
     store_value_init(&value);
+
     enum err err = read_index(store, snapshot, slot, STORE_SLOT_APPLIED_EVERYWHERE, "applied everywhere", &value,
                               &ret->applied, why);
     if (err == OK)
@@ -209,6 +217,7 @@ enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_
         ret->generations[0] = (struct generation){0};
         return OK;
     }
+
     struct codec codec = codec_reader(value, NULL);
     generations_fields(&codec, ret);
     ret->has_generations_row = true;
@@ -222,6 +231,7 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
+
     enum err err = slot_read_floor(store, snapshot, slot, &row.floor, why);
     if (err == OK)
         err = read_index(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &row.erase, why);
@@ -238,6 +248,8 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
                          &row.senders_dropped, why);
     if (err == OK)
         err = slot_read_proven(store, snapshot, slot, &row.proven, why);
+
+    /* Read GENERATIONS before STATE, which has one count for each generation. */
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_GENERATIONS, &value, &bytes, why);
     if (err == OK)
@@ -249,6 +261,7 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         counts_fields(&codec, &row);
         err = codec_is_done(&codec) ? OK : bad_value(slot, "state", why);
     }
+
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_MEMBERS, &value, &bytes, why);
     if (err == OK && bytes.len != 0) {
@@ -257,6 +270,7 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         row.members_hash = slot_value_hash(slot, STORE_SLOT_MEMBERS, bytes);
         err = row.members_revision != 0 ? OK : bad_value(slot, "members", why);
     }
+
     store_value_done(&value);
     if (err == OK)
         *ret = row;
@@ -270,6 +284,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
         *ret = msg->slots[id];
         return OK;
     }
+
     struct slot_state state;
     enum err err = slot_read_state(msg->store, NULL, id, &state, why);
     if (err != OK)
@@ -278,6 +293,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     err = store_get_applied(msg->store, NULL, id, &applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", id);
+
     struct slot *slot = alloc_zero(sizeof(*slot));
     slot->id = id;
     slot->applied = applied;
@@ -289,6 +305,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
         slot_free(msg, slot);
         return err;
     }
+
     msg->slots[id] = slot;
     recent_begin(msg->recent, id, applied.index);
     *ret = slot;

@@ -29,6 +29,7 @@ enum {
 #define MSG_KEY_REQUEST 0x4c53564c4c544802ull
 
 /* ---- slots ------------------------------------------------------------------------------------ */
+/* A generation: the dedup rows of one period of time, which expire together (dedup.c). */
 struct generation {
     uint64_t id; /* log index of the command that started it; 0: the first generation */
     uint64_t started_ms;
@@ -45,6 +46,7 @@ struct floor {
     uint64_t kept_count; /* number of records with a log index in (requested, index] */
 };
 
+/* The stored values of a slot, decoded. slot.c describes them. */
 struct slot_state {
     struct floor floor;
     uint64_t erase;           /* deletes up to this log index are to be purged now */
@@ -63,6 +65,7 @@ struct slot_state {
 
 struct dedup_ids; /* dedup_ids.c */
 
+/* A slot that the apply thread has loaded. */
 struct slot {
     uint32_t id;
     struct row_applied applied; /* as of the last entry applied, the open batch included */
@@ -114,8 +117,8 @@ struct msg {
     struct blocks *blocks; /* owned; in needed.c borrowed */
 
     struct map *heads; /* owned; slot + channel -> struct head */
-    /* The apply thread holds this lock to change `heads`, and other threads hold it to read. No thread holds it during a read of
-     * the store. */
+    /* The apply thread holds this lock to change `heads`, and other threads hold it to read. No thread holds it
+     * during a read of the store. */
     pthread_mutex_t heads_lock;
     atomic_uint_fast64_t heads_epoch; /* rises when the rows of a slot are replaced, so that log indexes can repeat */
 
@@ -138,7 +141,7 @@ struct msg {
     struct intern_pool rule_sets;    /* the rules and holds of the slots, which are usually the same in all */
     struct buf open_notes;           /* owned; notifications for msg_take_due from the open batch */
     struct due_notes *_Atomic notes; /* owned; notifications from batches that were written. Thread: any */
-    atomic_bool keeps_notes;
+    atomic_bool keeps_notes;         /* msg_take_due was called; until then, notifications are dropped */
 
     /* ahead.c */
     struct hash128 *absent; /* owned; cache of the ids of dedup rows and user rows that do not exist; may be NULL */
@@ -181,12 +184,13 @@ void entry_discard(struct msg *msg);
 
 /* slot.c */
 MUST_USE enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *why);
-void slot_free(struct msg *msg, struct slot *slot); /* NULL is fine */
-void slot_touch(struct msg *msg, struct slot *slot);
+void slot_free(struct msg *msg, struct slot *slot);  /* NULL is fine */
+void slot_touch(struct msg *msg, struct slot *slot); /* records that the open batch has an entry of the slot */
+/* These two add the hash of a row to the slot's digest, and subtract it. */
 void slot_add(struct slot *slot, struct hash128 hash);
 void slot_sub(struct slot *slot, struct hash128 hash);
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena);
-/* returns the value of STORE_SLOT_STATE */
+/* Returns the value of STORE_SLOT_STATE. */
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena);
 /*
  * Writes `index` as the slot value `key` (such as ERASE), and updates the digest and the cached copy *at.
@@ -209,6 +213,9 @@ void slot_forget(struct msg *msg, uint32_t id);
 /* head.c */
 void heads_init(struct msg *msg);
 void heads_done(struct msg *msg);
+
+/* Returns the cached head of a channel, or loads it. A channel that does not exist has a head too, without `exists`.
+ * The pointer stays valid until the entry ends. */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);
 /* Whether the head of the channel is in the cache, and the channel exists. Reads no row. */
@@ -228,12 +235,12 @@ bool head_is_changed(const struct msg *msg, const struct head *head);
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index);
 /* Evicts heads until the cache is within its limit. May write the open batch. Call it only between entries. */
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
-/* Orders all changes of heads so far before each later head_copy. Call it before the open batch is written, so that this
- * order does not depend on the synchronization inside RocksDB. */
+/* Orders all changes of heads so far before each later head_copy. Call it before the open batch is written, so that
+ * this order does not depend on the synchronization inside RocksDB. */
 void heads_publish(struct msg *msg);
 void head_forget(struct msg *msg, struct head *head);
 void heads_forget(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
-uint64_t head_first_seq(const struct head *head);
+uint64_t head_first_seq(const struct head *head);  /* the first seq that is not deleted; 0: none */
 /*
  * Returns the channel's rows for the searches in inner.h. The open batch must not change the channel's deleted ranges.
  */
@@ -366,7 +373,8 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
-/* Adds a demand to the seal of the forgotten channel with this name, if there is one. It may write the open batch. */
+/* Seals the forgotten channel with this name, if there is one: stores what a delete request asks for (its demand),
+ * so that no undo brings these messages back. It may write the open batch. */
 MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                               struct delete_demand demand, struct why *why);
 /* Reads what the slot keeps of the forgotten channel with this name; last_seq 0: there is none. Thread: any */

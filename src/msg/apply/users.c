@@ -3,13 +3,13 @@
  * The index of users. It has a "user row" for each pair of a user and a channel in which that user has written.
  *
  * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
- * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the rows
- * that were read or written since the last flush. A message clears the mark of an idle row (senders.c).
+ * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the
+ * rows that were read or written since the last flush. A message clears the mark of an idle row (senders.c).
  *
- * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of one of its
- * users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows of the
- * channels in which the user has written nothing since BEGIN. Every slot runs the same jobs, so the slots share one
- * copy of a job's users.
+ * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of
+ * one of its users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows
+ * of the channels in which the user has written nothing since BEGIN. Every slot runs the same jobs, so the slots share
+ * one copy of a job's users.
  */
 #include "msg/apply/users.h"
 
@@ -39,6 +39,7 @@ struct user_job {
     struct interned *users; /* a reference, in msg->job_users */
 };
 
+/* A user row that was read or written lately, or the fact that there is none. */
 struct known_user {
     struct known_user *next;
     struct hash128 hash;
@@ -58,6 +59,7 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
 
 /* ---- rows that are known to exist ------------------------------------------------------------- */
 
+/* Returns the hash that stands for a (channel, user) pair in all caches. It changes with the epoch of the filter. */
 static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
     uint8_t key[KEY_BYTES];
@@ -71,11 +73,13 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
     if (from_uid.len > 0) /* a message need not have a sender */
         memcpy(key + len, from_uid.data, from_uid.len);
     len += from_uid.len;
+
     const struct user_filter *filter = msg->user_filter;
     uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
 }
 
+/* Returns the set of the filter in which a hash belongs. */
 static atomic_uint_fast64_t *set_of(const struct msg *msg, struct hash128 hash)
 {
     return msg->user_filter->sets[hash.high % msg->user_filter->sets_count];
@@ -83,6 +87,7 @@ static atomic_uint_fast64_t *set_of(const struct msg *msg, struct hash128 hash)
 
 static bool filter_has(const struct msg *msg, struct hash128 hash)
 {
+    /* 0 marks a free cell, so such a hash is never found. */
     if (msg->user_filter == NULL || hash.low == 0)
         return false;
     const atomic_uint_fast64_t *set = set_of(msg, hash);
@@ -128,9 +133,12 @@ void users_begin_entry(struct msg *msg)
     msg->settled_head = NULL;
     if (msg->known_users == NULL || msg->users_batch_no == msg->batch_no)
         return; /* keep known_users while it has rows that are not in the store yet */
+
+    /* The store has all known rows. Keep only the hashes of those that a message need not write again. */
     for (const struct known_user *at = msg->last_known; at != NULL; at = at->next)
         if (at->exists && !at->row.is_idle)
             filter_add(msg, at->hash);
+
     map_free(msg->known_users, NULL);
     msg->known_users = NULL;
     msg->last_known = NULL;
@@ -163,6 +171,7 @@ static struct known_user *add_known(struct msg *msg, struct hash128 hash)
     known->hash = hash;
     known->next = msg->last_known;
     msg->last_known = known;
+
     if (msg->known_users == NULL)
         msg->known_users = map_new();
     map_put(msg->known_users, hash_key(&hash), known);
@@ -176,6 +185,7 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid)
     return slot->blocks != NULL && blocks_has(slot->blocks, slot->id, from_uid);
 }
 
+/* Returns the counter of the names in running jobs that have the same hash as from_uid. */
 static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
 {
     return &msg->job_user_counts[hash64_of(from_uid, msg->ids_key) % JOB_USER_HASHES];
@@ -213,6 +223,9 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
 {
     if (from_uid.len == 0 || !head->exists || is_settled(msg, head, from_uid))
         return OK;
+
+    /* The filter only knows that the row exists. While a job of the user runs, user_wrote also needs the row's log
+     * index. */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     if (last_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
         set_settled(msg, head, from_uid);
@@ -220,9 +233,12 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     }
     if (find_known(msg, hash) != NULL)
         return OK;
+
+    /* The read below does not see a row that the open batch removes or marks as idle. */
     enum err err = msg->users_removed_batch_no == msg->batch_no ? msg_apply_flush(msg, why) : OK;
     if (err != OK)
         return err;
+
     struct row_user_channel row = {0};
     err = absent_has(msg, hash)
               ? ERR_NOT_FOUND
@@ -231,6 +247,8 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
         return why_set(why, err, "cannot read a row of a user in slot %u", slot->id);
     if (err == ERR_NOT_FOUND)
         absent_add(msg, hash);
+
+    /* Keep what was found for user_wrote, which must not read the store. */
     struct known_user *known = add_known(msg, hash);
     known->exists = err == OK;
     known->row = row;
@@ -243,6 +261,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     if (from_uid.len == 0 || is_settled(msg, head, from_uid))
         return;
     set_settled(msg, head, from_uid);
+
     uint64_t last_job = last_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
@@ -251,6 +270,8 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
             return;
         known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
     }
+
+    /* The row must be written if it is new, if it is idle, or if a job of the user has begun since its last write. */
     bool is_current = known->exists && known->row.log_index >= last_job;
     if (is_current && !known->row.is_idle)
         return;
@@ -264,7 +285,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
 
-    /* The end of an idle time leaves log_index alone, because an undo tells rows apart by it (user_row_id). */
+    /* Clearing the idle mark does not change log_index, because an undo tells rows apart by it (user_row_id). */
     if (!is_current)
         known->row.log_index = index;
     if (known->row.is_idle) {
@@ -279,7 +300,8 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Call it when a list of users has entered msg->job_users (step 1), and before it leaves (step -1). */
+/* Updates msg->job_user_counts. Call it when a list of users has entered msg->job_users (step 1), and before it
+ * leaves (step -1). */
 static void count_users(struct msg *msg, struct bytes users, int step)
 {
     if (msg->job_user_counts == NULL)
@@ -295,6 +317,8 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
         return;
 
     struct interned *users = intern_add(&msg->job_users, row->selection.from_uid);
+
+    /* The slots share the list, so only the first of them counts its names. */
     if (users->references == 1)
         count_users(msg, users->bytes, 1);
     atomic_store(&msg->job_users_bytes, msg->job_users.bytes);
@@ -304,6 +328,7 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
     slot->user_jobs[slot->user_jobs_count++] = (struct user_job){row->log_index, users};
 }
 
+/* Releases one slot's reference to a list of users. */
 static void drop_users(struct msg *msg, struct interned *users)
 {
     if (users->references == 1)
@@ -330,6 +355,7 @@ void users_free_jobs(struct msg *msg, struct slot *slot)
     free(slot->user_jobs);
 }
 
+/* Whether a user row is in a channel that the job selects, and was last written before the job began. */
 static bool is_selected_row(const struct row_delete_job *job, struct channel channel,
                             const struct row_user_channel *row)
 {
@@ -350,6 +376,7 @@ enum err user_channels_list(struct store *store, uint32_t slot, const struct row
                 count++;
             }
         }
+
         enum err err = store_iter_done(iter);
         if (err != OK)
             return why_set(why, err, "cannot read the channels of a user in slot %u", slot);
@@ -363,6 +390,7 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
     *ret_gone = (struct hash128){0};
     if (!job_covers_whole_users(row))
         return OK; /* the users may have later messages in these channels */
+
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
         while (store_iter_next(iter)) {
@@ -374,6 +402,7 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
                 store_remove_user_channel(batch, slot, from_uid, channel);
             }
         }
+
         enum err err = store_iter_done(iter);
         if (err != OK)
             return why_set(why, err, "cannot read the channels of a user in slot %u", slot);

@@ -11,8 +11,8 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
 /* Call it before each append. Drops the cached user rows if all of them have been written to the store. */
 void users_begin_entry(struct msg *msg);
 void users_forget(struct msg *msg); /* clears the caches; call it after user rows were removed or installed */
-/* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the pair's
- * row. That entry must have written the open batch before its first change. */
+/* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the
+ * pair's row. That entry must have written the open batch before its first change. */
 void users_forget_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid);
 /* Reads the user row that user_wrote will need. May write the open batch. */
 MUST_USE enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,

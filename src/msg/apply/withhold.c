@@ -23,8 +23,8 @@ struct withholding {
     uint32_t stand_ins_count;
 };
 
-/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number. So a batch that
- * reuses a client_msg_no fails in the same way for every sender, and does not reveal who is blocked. */
+/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number. So a batch
+ * that reuses a client_msg_no fails in the same way for every sender, and does not reveal who is blocked. */
 static struct bytes stand_in(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
@@ -53,7 +53,8 @@ static void copy_part(struct arena *arena, struct command_part *part, struct mes
     part->originals = *ret_originals;
 }
 
-/* A row that cannot be read decides nothing here. Its error is reported when the command is applied. */
+/* Withholds the payloads of one part. A row that cannot be read decides nothing here: its error is reported when the
+ * command is applied. */
 static void withhold_part(struct withholding *state, struct command_part *part)
 {
     struct message_body *messages = NULL;
@@ -62,6 +63,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
     uint64_t seq_base = 0;
     bool has_head = state->reader != NULL && part->originals != NULL &&
                     append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
+
     for (uint32_t m = 0; m < part->messages_count; m++) {
         const struct command_original *original = original_of(part, m);
         struct original_found found = {0};
@@ -71,6 +73,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
             original_is_skipped(&state->slot, head, seq_base, original, &found);
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
+
         if (messages == NULL)
             copy_part(state->arena, part, &messages, &originals);
         originals[m].is_withheld = true;
@@ -86,12 +89,16 @@ bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot,
 {
     if (reader == NULL && blocks_is_empty(blocks))
         return false;
+
     struct withholding state = {.blocks = blocks, .slot = {.id = slot, .applied.index = UINT64_MAX}, .arena = arena};
     if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
         state.reader = reader;
+
+    /* The decoded command is read-only, so change a copy of its parts. */
     struct command_part *parts = arena_alloc(arena, append->parts_count * sizeof(*parts));
     memcpy(parts, append->parts, append->parts_count * sizeof(*parts));
     append->parts = parts;
+
     for (uint32_t p = 0; p < append->parts_count; p++)
         withhold_part(&state, &parts[p]);
     map_free(state.stand_ins, NULL);
