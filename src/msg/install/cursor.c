@@ -39,6 +39,7 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
 {
     struct bytes id = bytes_of(cursor->id, cursor->id_len);
     struct bytes key = bytes_of(cursor->key, cursor->key_len);
+
     codec_u8(codec, &cursor->kind, MSG_INSTALL_FULL);
     codec_u8(codec, &cursor->step, STEP_DONE);
     codec_u8(codec, &cursor->part, PART_END);
@@ -48,12 +49,14 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
     codec_u8(codec, &cursor->channel_type, UINT8_MAX);
     codec_block(codec, &id, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &key, INSTALL_KEY_MAX_BYTES);
+
     if (codec_is_reading(codec)) {
         cursor_set_channel(cursor, (struct channel){cursor->channel_type, id});
         cursor_set_key(cursor, key);
     }
 }
 
+/* Whether the cursor's step and part can occur in its kind of install. */
 static bool fits(const struct install_cursor *cursor)
 {
     if (cursor->step == STEP_DONE || cursor->step == STEP_VALUES)

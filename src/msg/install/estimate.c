@@ -24,6 +24,7 @@ struct estimate {
     struct view view; /* borrows the snapshot of the source */
 };
 
+/* Adds `count` rows of `each` bytes to an estimate. */
 static void add(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t each)
 {
     *bytes += count * each;
@@ -40,8 +41,12 @@ static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64
         store_get_message(view->store, view->snapshot, view->slot, view->channel, first, &view->scratch, &row);
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
+
+    /* The running totals before the first message are its own, minus its payload as it was before any edit. */
     uint64_t count = view->last_seq - first + 1;
     uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len + row.edit.excess.bytes);
+
+    /* The totals include deleted messages, so subtract these. */
     if (view->row.deleted_count > 0) {
         struct store_iter *iter = rows_iter_deleted(view_rows(view), first, MSG_SEQ_MAX, false);
         for (int i = 0; i < DELETED_RANGES_MAX && store_iter_next(iter); i++) {
@@ -51,11 +56,13 @@ static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64
         }
         err = store_iter_done(iter);
     }
+
     *ret_count = count;
     *ret_bytes = bytes;
     return err == OK ? OK : source_fault(estimate->source, err, "deleted ranges", why);
 }
 
+/* Adds the rows of one channel to the estimates of a full install and of a delta. */
 static enum err add_channel(struct estimate *estimate, struct channel channel, const struct row_channel *row,
                             struct why *why)
 {
@@ -64,6 +71,9 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     enum err err = view_load_row(view, channel, row, why);
     if (err != OK)
         return err;
+
+    /* A full install sends all messages, the channel row and the deleted ranges. No row has the number of ranges, so
+     * estimate it by the number of deletes. */
     uint64_t deleted_ranges = MIN(row->delete_version, row->deleted_count);
     add(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
         MESSAGE_OVERHEAD_BYTES + channel.id.len);
@@ -71,12 +81,15 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     add(&ret->full_bytes, &ret->full_rows, 1 + deleted_ranges, CHANNEL_ROW_BYTES + channel.id.len);
     if (!ret->delta_possible)
         return OK;
+
+    /* A delta sends the messages that were stored after the base, and the channel row if the channel has changed. */
     uint64_t first, below, count = 0, bytes = 0;
     err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first, &below, why);
     if (err == OK && first != 0)
         err = measure_suffix(estimate, first, &count, &bytes, why);
     if (err != OK)
         return err;
+
     ret->delta_bytes += bytes;
     add(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
     if (first != 0 || row->log_index > estimate->base)
@@ -89,6 +102,8 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     struct msg_source *source = estimate->source;
     struct install_cursor after;
     after.id_len = 0;
+
+    /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
     uint32_t seen;
     enum err err = OK;
     do {
@@ -101,6 +116,7 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
             cursor_set_channel(&after, channel);
             err = add_channel(estimate, channel, store_iter_channel_row(iter), why);
         }
+
         enum err done = store_iter_done(iter);
         if (err == OK && done != OK)
             err = source_fault(source, done, "channels", why);
@@ -116,6 +132,7 @@ static enum err add_records(struct estimate *estimate, struct why *why)
     add(&ret->full_bytes, &ret->full_rows, source->state.delete_records, RECORD_BYTES);
     if (!ret->delta_possible)
         return OK;
+
     struct store_iter *iter =
         store_iter_delete_log(source->store, source->snapshot, source->slot, NULL, estimate->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
@@ -123,6 +140,7 @@ static enum err add_records(struct estimate *estimate, struct why *why)
         add(&ret->delta_bytes, &ret->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
         add(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
     }
+
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
@@ -135,6 +153,7 @@ static void add_dedup(struct estimate *estimate, uint64_t messages)
     uint64_t rows = 0;
     for (uint32_t i = 0; i < state->generations_count; i++)
         rows += state->generations[i].rows;
+
     add(&ret->full_bytes, &ret->full_rows, rows, DEDUP_ROW_BYTES);
     if (ret->delta_possible)
         add(&ret->delta_bytes, &ret->delta_rows, MIN(rows, messages), DEDUP_ROW_BYTES);
@@ -144,20 +163,24 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
 {
     struct msg_source_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
     result.delta_possible = base >= source->first_base && base <= source->applied.index;
+
     struct estimate estimate = {.source = source, .base = base, .ret = &result};
     estimate.view.store = source->store;
     estimate.view.snapshot = source->snapshot;
     estimate.view.slot = source->slot;
     store_value_init(&estimate.view.value);
     store_value_init(&estimate.view.scratch);
+
     enum err err = add_channels(&estimate, why);
     uint64_t messages = result.delta_rows;
     if (err == OK)
         err = add_records(&estimate, why);
+
     store_value_done(&estimate.view.value);
     store_value_done(&estimate.view.scratch);
     if (err != OK)
         return err;
+
     add_dedup(&estimate, messages);
     if (!result.delta_possible)
         result.delta_bytes = result.delta_rows = UINT64_MAX;

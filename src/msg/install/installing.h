@@ -142,7 +142,8 @@ struct msg_sink {
     enum msg_install_kind kind;
     uint64_t base;
     struct raft_pos target;
-    bool has_changed;
+    bool has_changed; /* this install, or an unfinished one that it has replaced, has changed rows */
+
     /* After the last chunk written: */
     uint64_t next_number, rows, bytes;
     uint64_t counts[STORE_FAMILIES];
@@ -161,6 +162,7 @@ struct msg_sink {
 void sink_put_state(const struct msg_sink *sink, struct store_batch *batch);
 /* Writes the open batch with the current digest. */
 MUST_USE enum err sink_write(struct msg_sink *sink, struct why *why);
+/* These two add the hash of a row to the digest, and subtract it. */
 void sink_add(struct msg_sink *sink, struct hash128 hash);
 void sink_sub(struct msg_sink *sink, struct hash128 hash);
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
@@ -172,6 +174,7 @@ MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value
 /* sink_delta.c: merges one row of a delta. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why);
+/* Drops what sink->channel has loaded, and closes its iterator. */
 void sink_channel_leave(struct msg_sink *sink);
 /* Returns the hash that a row of STORE_USERS adds to the digest. */
 struct hash128 user_row_hash(const struct store_row *row);

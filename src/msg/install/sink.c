@@ -35,6 +35,7 @@ enum err sink_write(struct msg_sink *sink, struct why *why)
     sink_channel_leave(sink); /* an open iterator would not see the rows of this batch */
     sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
     sink->has_deleted_ranges = false;
+
     sink_put_state(sink, sink->batch);
     enum err err = store_write(sink->store, sink->batch, false, why);
     if (err == OK)
@@ -57,6 +58,8 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
     enum err err = slot_decode_generations(sink->slot, value, &fresh, why);
     if (err != OK)
         return err;
+
+    /* The value does not have the counts and digests. They come from the rows that this replica has. */
     for (uint32_t i = 0; i < fresh.generations_count; i++) {
         const struct generation *own = sink_find_generation(sink, fresh.generations[i].id);
         if (own != NULL) {
@@ -64,6 +67,7 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
             fresh.generations[i].digest = own->digest;
         }
     }
+
     struct slot_state *state = &sink->run.state;
     memcpy(state->generations, fresh.generations, sizeof(fresh.generations));
     state->generations_count = fresh.generations_count;
@@ -71,6 +75,7 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
     return OK;
 }
 
+/* Adds a slot value of a full install to the digest. The sink also keeps the floor and the generations in its state. */
 static enum err take_value(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     sink_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
@@ -119,6 +124,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     return OK;
 }
 
+/* Counts a dedup row of a full install in its generation, and adds it to the digest. */
 static enum err take_dedup(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     struct generation *generation = sink_find_generation(sink, row->number);
@@ -126,6 +132,7 @@ static enum err take_dedup(struct msg_sink *sink, const struct store_row *row, s
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
                        sink->slot);
     }
+
     struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
@@ -138,6 +145,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
 {
     assert(sink->kind == MSG_INSTALL_FULL);
     assert(row->slot == sink->slot);
+
     enum err err = OK;
     switch (row->family) {
     case STORE_SLOTS:
@@ -145,6 +153,8 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         break;
     case STORE_MESSAGES:
         sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+
+        /* The source sends no index rows, so the sink derives them. */
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
         store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
@@ -176,6 +186,7 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
     default:
         assert(!"store_row_decode returns no other family");
     }
+
     if (err == OK)
         store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return err;
@@ -198,6 +209,7 @@ static struct row_order order_of(const struct install_cursor *at)
     return (struct row_order){at->step, bytes_of(at->key, at->key_len)};
 }
 
+/* Returns whether a row of a full install comes after *last, and moves *last to it. */
 static bool follows(const struct chunk_row *row, struct row_order *last)
 {
     uint8_t step = step_of_family((enum store_family)row->family);
@@ -214,6 +226,9 @@ static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cu
         return false;
     if (memcmp(cursor->counts, counts, sizeof(cursor->counts)) != 0)
         return false;
+
+    /* The rows of a delta have no order to check. In a full install, the cursor must be in a later step than the
+     * last row, or have the key of that row. The cursor of STEP_VALUES has no key. */
     if (sink->kind == MSG_INSTALL_DELTA || cursor->step > last.step)
         return true;
     if (cursor->step < last.step)
@@ -221,6 +236,7 @@ static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cu
     return last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key);
 }
 
+/* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. */
 static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
                           struct row_order *last, struct why *why)
 {
@@ -238,12 +254,14 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
             return bad_chunk(sink, "a row of another slot", why);
         if (sink->kind == MSG_INSTALL_FULL && !follows(&raw, last))
             return bad_chunk(sink, "rows out of order", why);
+
         err = sink->kind == MSG_INSTALL_FULL ? take(sink, &row, &raw, why) : sink_merge(sink, &row, &raw, why);
         if (err != OK)
             return err;
         counts[raw.family]++;
         count++;
     }
+
     if (!reader_is_done(&reader) || count != rows->count)
         return bad_chunk(sink, "its rows are cut off", why);
     return OK;
@@ -258,12 +276,14 @@ static void undo(struct msg_sink *sink)
     sink->run = sink->saved;
 }
 
+/* Checks and writes the next chunk. After an error, the caller must call undo. */
 static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
     assert(rows->number == sink->next_number);
     /* The previous chunk was either written or taken back. */
     assert(store_batch_count(sink->batch) == 0);
     assert(hash128_is_equal(sink->run.digest, sink->saved.digest));
+
     struct install_cursor from = {.step = 0}, to;
     enum err err = cursor_decode(rows->cursor, &to, why);
     if (err != OK)
@@ -273,6 +293,8 @@ static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows,
         if (err != OK)
             return err;
     }
+
+    /* Count in a copy, so that a chunk that fails leaves the sink's counts as they were. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
     struct row_order last = order_of(&from);
@@ -281,6 +303,8 @@ static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows,
         err = bad_chunk(sink, "a cursor that does not fit its rows", why);
     if (err != OK)
         return err;
+
+    /* The progress is written in the same batch as the rows, so that both match after a crash. */
     memcpy(sink->counts, counts, sizeof(counts));
     sink->next_number++;
     sink->rows += rows->count;
@@ -298,6 +322,7 @@ enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, str
         return why_set(why, ERR_IGNORED, "received chunk %" PRIu64 " of slot %u, expected chunk %" PRIu64, rows->number,
                        sink->slot, sink->next_number);
     }
+
     enum err err = take_chunk(sink, rows, why);
     if (err != OK)
         undo(sink);
@@ -320,6 +345,7 @@ static enum err check_state(struct msg_sink *sink, struct why *why)
         return state->channels == 0 && state->delete_records == 0 ? OK : differs(sink, "state", why);
     if (err != OK)
         return sink_fault(sink, err, "values", why);
+
     struct arena arena;
     arena_init(&arena);
     bool is_equal = bytes_is_equal(stored, slot_encode_counts(state, &arena));
@@ -327,6 +353,7 @@ static enum err check_state(struct msg_sink *sink, struct why *why)
     return is_equal ? OK : differs(sink, "state", why);
 }
 
+/* Checks that all chunks have arrived, and that the rows add up to what the source reports in `end`. */
 static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, struct why *why)
 {
     struct install_cursor at;
@@ -338,6 +365,7 @@ static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, st
         return err;
     if (at.step != STEP_DONE || end->number != sink->next_number)
         return differs(sink, "number of chunks", why);
+
     if (end->target.index != sink->target.index || end->target.term != sink->target.term)
         return differs(sink, "target", why);
     if (end->counts_count != STORE_FAMILIES || memcmp(end->counts, sink->counts, sizeof(sink->counts)) != 0)
@@ -358,9 +386,11 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
     enum err err = check_end(sink, end, why);
     if (err != OK)
         return err;
+
     /* The applied position must describe exactly the rows that are in the store. */
     assert(store_batch_count(sink->batch) == 0);
     assert(hash128_is_equal(end->digest, sink->saved.digest));
+
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);
     remove_marker(sink, batch);

@@ -29,6 +29,8 @@ enum { DELETED_RANGES_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
 static enum err collect(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
+
+    /* Write the batch after each RECORDS_PER_STEP records, to keep it small. A shorter round is the last one. */
     for (uint32_t count = RECORDS_PER_STEP; err == OK && count == RECORDS_PER_STEP;) {
         struct store_iter *iter = store_iter_delete_log(sink->store, NULL, sink->slot, NULL, range.start, range.end);
         for (count = 0; count < RECORDS_PER_STEP && store_iter_next(iter); count++) {
@@ -44,12 +46,15 @@ static enum err collect(struct msg_sink *sink, struct floor floor, struct range 
         err = store_iter_done(iter);
         if (err != OK)
             return sink_fault(sink, err, "delete log", why);
+
         if (count == RECORDS_PER_STEP)
             err = sink_write(sink, why);
     }
     return err;
 }
 
+/* Takes over the source's floor, and removes what RAISE_FLOOR has removed there: delete records, ended jobs and
+ * proofs. */
 static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct why *why)
 {
     struct floor old = sink->run.state.floor, floor;
@@ -57,9 +62,11 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
         return why_set(why, ERR_CORRUPT, "a floor of slot %u that is malformed or below the current one", sink->slot);
     if (floor.index == old.index && floor.requested == old.requested)
         return OK;
+
     enum err err = OK;
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = collect(sink, floor, floor_part(old, floor, part), why);
+
     struct arena arena;
     struct expired_jobs jobs; /* the source sends the renewed ones, because they have changed */
     arena_init(&arena);
@@ -69,6 +76,7 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     struct hash128 proofs = {0};
     if (err == OK)
         err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs, why);
+
     if (err == OK) {
         sink_sub(sink, proofs);
         sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
@@ -78,12 +86,14 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     return err;
 }
 
+/* Takes over the source's dedup generations, and removes the rows of those that it has dropped. */
 static enum err merge_generations(struct msg_sink *sink, struct bytes value, struct why *why)
 {
     struct slot_state old = sink->run.state;
     enum err err = sink_set_generations(sink, value, why);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < old.generations_count; i++) {
         const struct generation *generation = &old.generations[i];
         if (sink_find_generation(sink, generation->id) == NULL && generation->rows != 0) {
@@ -107,11 +117,13 @@ static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_remove
     enum err err = store_iter_done(iter);
     if (err != OK)
         return sink_fault(sink, err, "channels of users", why);
+
     if (*ret_has_removed)
         store_remove_user_channels(sink->batch, sink->slot);
     return OK;
 }
 
+/* Replaces a slot value. A new floor, new generations and a missed DROP_SENDERS also remove rows. */
 static enum err merge_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
@@ -123,17 +135,20 @@ static enum err merge_value(struct msg_sink *sink, const struct store_row *row, 
         err = merge_generations(sink, row->small, why);
     if (err != OK)
         return err;
+
     struct bytes old;
     err = store_get_slot_value(sink->store, NULL, sink->slot, key, &sink->value, &old);
     if (err == ERR_NOT_FOUND)
         old = BYTES_NONE;
     else if (err != OK)
         return sink_fault(sink, err, "values", why);
+
     sink_sub(sink, msg_slot_value_hash(sink->slot, key, old));
     sink_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* The user rows go in the same batch as the value, so that an interrupted delta cannot leave one without the other. */
+    /* The user rows go in the same batch as the value, so that an interrupted delta cannot leave one without the
+     * other. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     bool has_removed = false;
     err = has_missed_drop ? remove_user_channels(sink, &has_removed, why) : OK;
@@ -149,6 +164,7 @@ static enum err merge_record(struct msg_sink *sink, const struct store_row *row,
         return OK;
     if (err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "delete log", why);
+
     sink->run.state.delete_records++;
     sink_add(sink, row_delete_record_hash(sink->slot, &row->record));
     store_put_delete_record(sink->batch, sink->slot, &row->record);
@@ -169,6 +185,7 @@ static enum err merge_channel(struct msg_sink *sink, const struct store_row *row
     } else {
         return sink_fault(sink, err, "channels", why);
     }
+
     sink_add(sink, row_channel_hash(sink->slot, row->channel, &row->channel_row));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
@@ -182,6 +199,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
                        sink->slot);
     }
+
     struct row_dedup own;
     enum err err = store_get_dedup(sink->store, NULL, sink->slot, row->number, row->channel, row->dedup_id, &own);
     if (err == OK) {
@@ -195,6 +213,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
     } else if (err != ERR_NOT_FOUND) {
         return sink_fault(sink, err, "dedup rows", why);
     }
+
     struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
@@ -214,17 +233,20 @@ static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t
     struct row_message row;
     if (from > to)
         return OK;
+
     enum err err = store_find_message_before(sink->store, NULL, sink->slot, channel, to, &sink->value, &seq, &row);
     if (err == ERR_NOT_FOUND || (err == OK && seq < from))
         return OK;
     if (err != OK)
         return sink_fault(sink, err, "messages", why);
+
     sink_sub(sink, hash128_sub(row.totals.digest, before.digest));
     *first = *first == 0 ? from : *first;
     *last = seq;
     return OK;
 }
 
+/* Removes the seqs in [from, to] from the index of edited messages, and their excess from the digest. */
 static enum err drop_edits(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to, struct why *why)
 {
     struct store_iter *iter = store_iter_edits(sink->store, NULL, sink->slot, channel, from, to);
@@ -249,6 +271,8 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
     struct totals before = received->before_start;
     uint32_t count = 0;
     enum err err = OK;
+
+    /* Replace each existing range, and drop the messages in the gap before it. */
     while (err == OK && count < DELETED_RANGES_PER_STEP && store_iter_next(iter)) {
         const struct row_deleted *own = store_iter_deleted_row(iter);
         if (own->start < received->start || own->end > received->end) {
@@ -257,6 +281,7 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
                           sink->slot, own->start, own->end, received->start, received->end);
             break;
         }
+
         err = drop_gap(sink, channel, next, own->start - 1, before, &first, &last, why);
         sink_sub(sink, row_deleted_hash(sink->slot, channel, own));
         store_remove_deleted(sink->batch, sink->slot, channel, &own->start, 1);
@@ -267,6 +292,9 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
     enum err done = store_iter_done(iter);
     if (err == OK && done != OK)
         err = sink_fault(sink, done, "deleted ranges", why);
+
+    /* If the limit was reached, the part that is done ends with the last replaced range. Otherwise the last gap
+     * remains. */
     *ret_end = next - 1;
     *ret_at_end = before;
     if (err == OK && count < DELETED_RANGES_PER_STEP) {
@@ -276,19 +304,24 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
     }
     if (err != OK || last == 0)
         return err;
+
     /* No message outside the received range is removed. */
     assert_in_tests(first >= received->start);
     assert_in_tests(last <= *ret_end);
+
     store_remove_messages(sink->batch, sink->slot, channel, first, last);
     return drop_edits(sink, channel, first, last, why);
 }
 
+/* Stores a received deleted range in place of the existing ranges and messages inside it. */
 static enum err merge_deleted_range(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                                     struct why *why)
 {
     const struct row_deleted *received = &row->deleted;
     if (received->start != row->number || received->start == 0 || received->end < received->start)
         return why_set(why, ERR_CORRUPT, "invalid deleted range in slot %u", sink->slot);
+
+    /* The cached deleted ranges of the channel are about to become outdated. */
     sink_channel_leave(sink);
     for (;;) {
         struct row_deleted done = *received;
@@ -297,12 +330,15 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
             return err;
         assert_in_tests(done.end >= received->start);
         assert_in_tests(done.end <= received->end);
+
         sink->has_deleted_ranges = true;
         sink_add(sink, row_deleted_hash(sink->slot, row->channel, &done));
         if (done.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
             return OK;
         }
+
+        /* Only a part is done. Store it as a valid deleted range, which the next round replaces like any other. */
         store_put_deleted(sink->batch, sink->slot, row->channel, &done);
         err = sink_write(sink, why);
         if (err != OK)
@@ -322,6 +358,7 @@ void sink_channel_leave(struct msg_sink *sink)
     sink->channel.is_loaded = false;
 }
 
+/* Moves to the next deleted range of the loaded channel. After the last one, it closes the iterator. */
 static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
 {
     struct sink_channel *channel = &sink->channel;
@@ -330,6 +367,7 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
         channel->deleted_range = *store_iter_deleted_row(channel->deleted_ranges);
         return OK;
     }
+
     struct store_iter *iter = channel->deleted_ranges;
     channel->deleted_ranges = NULL;
     enum err err = store_iter_done(iter);
@@ -343,16 +381,20 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
     struct channel loaded = {own->type, bytes_of(own->id, own->id_len)};
     if (own->is_loaded && channel_is_equal(loaded, channel))
         return OK;
+
+    /* The reads below must see the deleted ranges that this chunk has brought. */
     enum err err = OK;
     if (sink->has_deleted_ranges) {
         err = sink_write(sink, why);
         if (err != OK)
             return err;
     }
+
     sink_channel_leave(sink);
     own->type = channel.type;
     own->id_len = (uint32_t)channel.id.len;
     memcpy(own->id, channel.id.data, channel.id.len);
+
     struct row_message row;
     err = store_find_message_before(sink->store, NULL, sink->slot, channel, MSG_SEQ_MAX, &sink->value, &own->last_seq,
                                     &row);
@@ -360,6 +402,7 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
         own->last_seq = 0;
     else if (err != OK)
         return sink_fault(sink, err, "messages", why);
+
     own->deleted_ranges = store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, false);
     err = next_deleted_range(sink, why);
     own->is_loaded = err == OK;
@@ -381,6 +424,7 @@ static enum err is_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struc
     return OK;
 }
 
+/* Returns the log index of the entry that has stored the message or, if it was edited, of its last edit. */
 static uint64_t changed_index(const struct row_message *row)
 {
     return MAX(message_id_log_index(row->message_id), row->edit.log_index);
@@ -389,12 +433,15 @@ static uint64_t changed_index(const struct row_message *row)
 static enum err merge_message(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                               struct why *why)
 {
+    /* A deleted message never returns, whatever the source sends. */
     bool deleted = false;
     enum err err = load_channel(sink, row->channel, row->number, why);
     if (err == OK)
         err = is_deleted(sink, row->number, &deleted, why);
     if (err != OK || deleted)
         return err;
+
+    /* Only a seq up to the receiver's last one can have a row already. The later version stays. */
     if (row->number <= sink->channel.last_seq) {
         struct row_message own;
         err = store_get_message(sink->store, NULL, sink->slot, row->channel, row->number, &sink->value, &own);
@@ -406,6 +453,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
             return sink_fault(sink, err, "messages", why);
         }
     }
+
     sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
     if (row->message.edit.log_index != 0)
         store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
@@ -434,6 +482,9 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
     bool is_known = err == OK;
     if (is_known && own.changed_index >= received->changed_index)
         return OK;
+
+    /* A finished job may have removed user rows, and no longer says whose. So remove them all: the source sends the
+     * remaining ones again. */
     bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || own.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
@@ -441,6 +492,7 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
         if (err != OK)
             return err;
     }
+
     if (is_known)
         sink_sub(sink, row_delete_job_hash(sink->slot, &own));
     sink_add(sink, user_row_hash(row));
@@ -455,6 +507,7 @@ static enum err merge_user_channel(struct msg_sink *sink, const struct store_row
     enum err err = store_get_user_channel(sink->store, NULL, sink->slot, row->from_uid, row->channel, &own);
     if (err == OK && user_row_changed_index(&own) >= user_row_changed_index(&row->user_channel))
         return OK;
+
     if (err == OK)
         sink_sub(sink, row_user_channel_hash(sink->slot, row->channel, row->from_uid, &own));
     else if (err != ERR_NOT_FOUND)
@@ -464,7 +517,7 @@ static enum err merge_user_channel(struct msg_sink *sink, const struct store_row
     return OK;
 }
 
-/* A row of a proof never changes. The receiver has it already if an earlier delta was interrupted. */
+/* Adds a proof. Its row never changes. The receiver has it already if an earlier delta was interrupted. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     struct row_proof own;
@@ -473,6 +526,7 @@ static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, 
         return OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "proofs", why);
+
     sink_add(sink, user_row_hash(row));
     store_put_proof(sink->batch, sink->slot, &row->proof);
     return OK;
@@ -510,6 +564,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
 }
 
 /* ---- reading ahead ------------------------------------------------------------------------------------- */
+/* Prefetches the first deleted range from the row's seq on, and the last message up to `seq`. */
 static enum err read_channel_at(struct store *store, const struct store_row *row, uint64_t seq,
                                 struct store_value *value)
 {
@@ -520,6 +575,7 @@ static enum err read_channel_at(struct store *store, const struct store_row *row
     return err == OK ? store_find_message_before(store, NULL, row->slot, row->channel, seq, value, &seq, &own) : err;
 }
 
+/* Prefetches for an edited message the version that it replaces, and for a deleted range the edits inside it. */
 static enum err read_edits(struct store *store, const struct store_row *row, struct store_value *value)
 {
     if (row->family == STORE_MESSAGES)
@@ -556,6 +612,7 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     struct channel last = {0}; /* the channel of the previous message */
     uint64_t first = (uint64_t)rows->count * share / shares, end = (uint64_t)rows->count * (share + 1) / shares;
     enum err err = OK;
+
     store_value_init(&value);
     for (uint64_t i = 0; (err == OK || err == ERR_NOT_FOUND) && i < end && chunk_row_next(&reader, &raw); i++) {
         struct store_row row;
@@ -564,13 +621,17 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &extra, &row);
         if (err != OK || row.slot >= msg->slot_count)
             break;
+
         if (row.family == STORE_DELETED || (row.family == STORE_MESSAGES && row.message.edit.log_index != 0))
             err = read_edits(msg->store, &row, &value);
+
+        /* The sink loads a channel once for a run of its messages, so only the first of them needs these reads. */
         if (row.family == STORE_MESSAGES && channel_is_equal(row.channel, last))
             continue;
         last = row.family == STORE_MESSAGES ? row.channel : last;
         err = read_own(msg->store, &row, &value);
     }
+
     store_value_done(&value);
     buf_done(&extra);
 }

@@ -12,11 +12,13 @@
 #include "wire/limits.h"
 
 /* ---- the stored progress ----------------------------------------------------------------------- */
+/* Writes or reads the progress of a sink, which is the value STORE_SLOT_SINK. */
 static void sink_fields(struct codec *codec, struct msg_sink *sink)
 {
     struct slot_state *state = &sink->run.state;
     struct bytes cursor = buf_bytes(&sink->cursor);
     uint8_t kind = (uint8_t)sink->kind;
+
     codec_u8(codec, &kind, MSG_INSTALL_FULL);
     codec_check(codec, kind != 0);
     codec_bool(codec, &sink->has_changed);
@@ -24,6 +26,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
                   &sink->bytes);
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
+
     codec_hash(codec, &sink->run.digest);
     CODEC_NUMBERS(codec, &state->floor.index, &state->floor.requested, &state->channels, &state->delete_records);
     codec_bool(codec, &state->has_generations_row);
@@ -34,6 +37,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
         CODEC_NUMBERS(codec, &generation->id, &generation->started_ms, &generation->rows);
         codec_hash(codec, &generation->digest);
     }
+
     codec_block(codec, &cursor, WIRE_CURSOR_MAX_BYTES);
     if (codec_is_reading(codec)) {
         sink->kind = (enum msg_install_kind)kind;
@@ -44,9 +48,10 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
 
 void sink_put_state(const struct msg_sink *sink, struct store_batch *batch)
 {
-    /* sink_fields reads nothing else back. */
+    /* sink_fields would refuse to read any other state back. */
     assert(sink->kind == MSG_INSTALL_DELTA || sink->kind == MSG_INSTALL_FULL);
     assert(sink->run.state.generations_count >= 1);
+
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     sink_fields(&codec, (struct msg_sink *)sink);
@@ -85,6 +90,7 @@ static enum err load(struct msg_sink *sink, struct why *why)
     enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_SINK, &sink->value, &value);
     if (err == ERR_NOT_FOUND)
         return why_set(why, err, "slot %u has no unfinished install", sink->slot);
+
     if (err == OK) {
         struct codec codec = codec_reader(value, NULL);
         sink_fields(&codec, sink);
@@ -92,6 +98,7 @@ static enum err load(struct msg_sink *sink, struct why *why)
     }
     if (err != OK)
         return sink_fault(sink, err, "unfinished state", why);
+
     sink->saved = sink->run;
     return OK;
 }
@@ -120,6 +127,7 @@ void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret)
 }
 
 /* ---- begin ----------------------------------------------------------------------------------------- */
+/* Checks that a delta fits this replica, and loads the digest and the counts from which it starts. */
 static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options *options, struct why *why)
 {
     struct row_applied applied;
@@ -131,6 +139,9 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        "a delta of slot %u from %" PRIu64 " to %" PRIu64 ", but the applied index is %" PRIu64,
                        sink->slot, options->base, options->target.index, applied.index);
     }
+
+    /* A delta can replace an unfinished one, and then starts from its digest. But rows of a later target cannot be
+     * taken back. */
     err = load(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
@@ -143,6 +154,7 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
     return err;
 }
 
+/* Adds the removal of the whole slot to batch, so that a full install starts from nothing. */
 static void begin_full(struct msg_sink *sink, struct store_batch *batch)
 {
     static const struct row_applied nothing;
@@ -156,10 +168,13 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
                         struct msg_sink **ret, struct why *why)
 {
     assert(options->marker.len != 0);
+
+    /* The sink changes rows behind the caches. So write the open batch, and drop the slot from memory. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
     slot_forget(msg, options->slot);
+
     struct msg_sink *sink = sink_new(msg, options->slot);
     if (options->kind == MSG_INSTALL_DELTA) {
         err = begin_delta(sink, options, why);
@@ -172,6 +187,8 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
         msg_sink_free(sink);
         return err;
     }
+
+    /* Reset the progress, because begin_delta may have loaded that of an earlier session. */
     sink->kind = options->kind;
     sink->base = options->base;
     sink->target = options->target;
@@ -179,6 +196,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
     sink->saved = sink->run;
+
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
     sink_put_state(sink, batch);
     *ret = sink;
@@ -189,10 +207,12 @@ enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct st
 {
     static const struct row_applied nothing;
     assert(marker.len != 0);
+
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
     slot_forget(msg, slot);
+
     store_remove_slot_state(batch, slot);
     store_put_applied(batch, slot, &nothing);
     store_put_slot_value(batch, slot, STORE_SLOT_SINK, BYTES_NONE);

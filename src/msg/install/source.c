@@ -25,6 +25,7 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
+/* A visitor that keeps the log index of the last change. The index of jobs ascends by it. */
 static bool note_job_change(void *last_change, const struct job_entry *entry)
 {
     *(uint64_t *)last_change = entry->number;
@@ -34,7 +35,8 @@ static bool note_job_change(void *last_change, const struct job_entry *entry)
 /* Finds the lowest base from which a delta is possible, and the last change of an ended job after that base. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
-    /* A delta needs the delete records since the base, and cannot express a FORGET, because no row names the channel. */
+    /* A delta needs the delete records since the base, and cannot express a FORGET, because no row names the
+     * channel. */
     source->first_base = MAX(source->state.floor.index, source->state.forgotten);
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_job_change,
@@ -49,6 +51,7 @@ enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret
     source->slot = slot;
     source->snapshot = store_snapshot_new(msg->store);
     store_value_init(&source->value);
+
     enum err err = store_get_applied(source->store, source->snapshot, slot, &source->applied);
     if (err != OK)
         source_fault(source, err, "applied index", why);
@@ -56,6 +59,7 @@ enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret
         err = slot_read_state(source->store, source->snapshot, slot, &source->state, why);
     if (err == OK)
         err = find_first_base(source, why);
+
     if (err != OK) {
         msg_source_close(source);
         return err;
@@ -95,6 +99,7 @@ enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
                        ", the applied index is %" PRIu64,
                        source->slot, base, source->first_base, source->applied.index);
     }
+
     source->kind = kind;
     source->base = base;
     return OK;
@@ -106,12 +111,15 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
     assert_in_tests(!writer->is_full); /* a smaller row must not overtake one that did not fit */
     const struct chunk_out *chunk = writer->chunk;
     struct chunk_row row = {(uint8_t)family, key, value};
+
+    /* The first row of a chunk may exceed the limits. Otherwise a large row could never be sent. */
     if (!chunk_out_is_empty(chunk) &&
         (chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes)) {
         writer->is_full = true;
     } else {
         writer->is_full = !chunk_out_add(writer->chunk, &row);
     }
+
     if (!writer->is_full)
         writer->at.counts[family]++;
     return !writer->is_full;
@@ -129,8 +137,10 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
     const enum store_slot_key *keys = store_replicated_keys;
     struct msg_source *source = writer->source;
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++) {
+        /* The keys ascend, and the cursor has the last one that was sent. */
         if (keys[i] <= writer->at.number)
             continue;
+
         struct store_row row = {.family = STORE_SLOTS, .slot = source->slot, .number = keys[i]};
         enum err err =
             store_get_slot_value(source->store, source->snapshot, source->slot, keys[i], &source->value, &row.small);
@@ -138,6 +148,7 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
             continue;
         if (err != OK)
             return source_fault(source, err, "values", why);
+
         if (!source_add_row(writer, &row))
             return OK;
         writer->at.number = keys[i];
@@ -145,6 +156,7 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
     return OK;
 }
 
+/* Adds the rows of a family that come after the cursor's key, as they are stored, until the chunk is full. */
 static enum err add_rows(struct chunk_writer *writer, enum store_family family)
 {
     struct msg_source *source = writer->source;
@@ -164,6 +176,7 @@ static enum err add_family(struct chunk_writer *writer, enum store_family family
     return err == OK ? OK : source_fault(writer->source, err, "rows", why);
 }
 
+/* Moves the cursor to the key of a message, so that the next row comes after it. */
 static void skip_to(struct chunk_writer *writer, struct channel channel, uint64_t seq)
 {
     store_message_key(writer->source->slot, channel, seq, &writer->source->key);
@@ -194,6 +207,8 @@ static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struc
     struct row_message row;
     if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &seq))
         return skip_channel(writer, channel, ret_found); /* no row was sent yet: go to the first channel */
+
+    /* Skip the rest of a deleted range that contains the next seq. */
     enum err err =
         store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &deleted_range);
     if (err == OK && deleted_range.end > seq) {
@@ -201,6 +216,8 @@ static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struc
         *ret_found = true;
         return OK;
     }
+
+    /* The next seq is not deleted. If it has no row, the channel has ended. Otherwise the damage hides a message. */
     err = store_get_message(source->store, source->snapshot, source->slot, channel, seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
         return skip_channel(writer, channel, ret_found);
@@ -212,6 +229,8 @@ enum err source_add_messages(struct chunk_writer *writer, struct why *why)
 {
     bool is_found = true;
     enum err err = add_rows(writer, STORE_MESSAGES);
+
+    /* Damage where only deleted messages were does not stop the install. */
     while (err == ERR_CORRUPT && is_found) {
         err = skip_deleted(writer, &is_found, why);
         if (err != OK)
@@ -251,6 +270,7 @@ static enum err add_step(struct chunk_writer *writer, struct why *why)
     return OK;
 }
 
+/* Moves the cursor to the beginning of the next step of its kind of install. */
 static void leave_step(struct install_cursor *at)
 {
     assert(at->step != STEP_DONE);
@@ -261,11 +281,13 @@ static void leave_step(struct install_cursor *at)
         at->step = STEP_RECORDS;
     else
         at->step++;
+
     at->part = 0;
     at->number = at->generation = 0;
     at->id_len = at->key_len = 0;
 }
 
+/* Decodes a cursor, and checks that it belongs to this source. Empty bytes give the cursor of the beginning. */
 static enum err read_cursor(const struct msg_source *source, struct bytes bytes, struct install_cursor *ret,
                             struct why *why)
 {
@@ -277,6 +299,7 @@ static enum err read_cursor(const struct msg_source *source, struct bytes bytes,
         ret->target = source->applied.index;
         return OK;
     }
+
     enum err err = cursor_decode(bytes, ret, why);
     if (err != OK)
         return err;
@@ -293,11 +316,14 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
     enum err err = read_cursor(source, cursor, &writer.at, why);
     if (err != OK)
         return err;
+
     writer.source = source;
     writer.chunk = chunk;
     writer.max_rows = max_rows != 0 ? max_rows : WIRE_CHUNK_ROWS_MAX;
     writer.max_bytes = max_bytes != 0 ? max_bytes : WIRE_CHUNK_SOFT_BYTES;
     writer.is_full = false;
+
+    /* A step that returns without filling the chunk has sent all its rows. */
     while (err == OK && !writer.is_full && writer.at.step != STEP_DONE) {
         err = add_step(&writer, why);
         if (err == OK && !writer.is_full)
@@ -305,6 +331,7 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
     }
     if (err != OK)
         return err;
+
     cursor_encode(&writer.at, ret_cursor);
     *ret_done = writer.at.step == STEP_DONE;
     assert_in_tests(*ret_done || !chunk_out_is_empty(chunk));
@@ -319,6 +346,7 @@ enum err msg_source_end(const struct msg_source *source, struct bytes cursor, st
         return err;
     if (at.step != STEP_DONE)
         return why_set(why, ERR_BAD_FORMAT, "this install of slot %u is not complete", source->slot);
+
     ret->target = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
     ret->digest = source->applied.digest;
     memset(ret->counts, 0, sizeof(ret->counts));

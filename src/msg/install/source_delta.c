@@ -32,7 +32,8 @@
 
 enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR = 100000 };
 
-/* A delta tells of deletes only through their records, and cannot tell of a FORGET. */
+/* Asserts that the base is recent enough: a delta reports deletes only through their records, and cannot report a
+ * FORGET. */
 static void assert_delta_is_possible(const struct msg_source *source)
 {
     assert(source->kind == MSG_INSTALL_DELTA);
@@ -46,6 +47,7 @@ enum err source_add_records(struct chunk_writer *writer, struct why *why)
     struct msg_source *source = writer->source;
     uint64_t after = MAX(writer->at.number, source->base);
     assert_delta_is_possible(source);
+
     struct store_iter *iter =
         store_iter_delete_log(source->store, source->snapshot, source->slot, NULL, after + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
@@ -57,6 +59,7 @@ enum err source_add_records(struct chunk_writer *writer, struct why *why)
             break;
         writer->at.number = row.number;
     }
+
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
@@ -94,8 +97,10 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
         *ret_below = high;
         return OK;
     }
-    /* Invariant: messages with a seq >= high were stored after the log index `base`; those with a seq <= low were
-     * not. */
+
+    /* Step back from the end in doubling steps, because few messages are usually new. Bisect after the first older
+     * message. Invariant: messages with a seq >= high were stored after the log index `base`; those with a seq <=
+     * low were not. */
     bool gallops = true;
     while (low + 1 < high) {
         uint64_t at = low + (high - low) / 2;
@@ -103,6 +108,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
             at = high - step;
             step *= 2;
         }
+
         err = probe(source, rows, base, at, &seq, &above, why);
         if (err != OK)
             return err;
@@ -114,6 +120,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
             below = seq;
         }
     }
+
     assert_in_tests(below < high);
     *ret_first = high;
     *ret_below = below;
@@ -125,10 +132,12 @@ static void tidy_window(struct delta_changes *changes)
 {
     if (changes->starts_count > 1)
         qsort(changes->starts, changes->starts_count, sizeof(uint64_t), compare_u64s);
+
     uint32_t kept = 0;
     for (uint32_t i = 0; i < changes->starts_count; i++)
         if (kept == 0 || changes->starts[i] != changes->starts[kept - 1])
             changes->starts[kept++] = changes->starts[i];
+
     if (kept > CHANGES_WINDOW) {
         kept = CHANGES_WINDOW;
         changes->is_cut = true;
@@ -136,6 +145,7 @@ static void tidy_window(struct delta_changes *changes)
     changes->starts_count = kept;
 }
 
+/* Adds a seq to changes->starts. The array has room for two windows, so that it is sorted only now and then. */
 static void add_start(struct delta_changes *changes, uint64_t start)
 {
     if (start <= changes->window_after)
@@ -168,9 +178,12 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
     changes->starts_count = 0;
     changes->is_cut = false;
     changes->window_after = after;
+
     enum err err = changes->has_deleted_ranges ? add_holes(source, rows, why) : OK;
     if (err != OK)
         return err;
+
+    /* The ranges of an edit's record are not deleted, so they are left out. */
     struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, &rows.channel,
                                                     source->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
@@ -181,11 +194,13 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
                 changes->max_end = record->ranges[i].end;
         }
     }
+
     tidy_window(changes);
     err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
+/* Fills source->changes for a channel, unless it already describes that channel. */
 static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
@@ -193,18 +208,23 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     struct channel loaded = {changes->channel_type, bytes_of(changes->id, changes->id_len)};
     if (changes->is_loaded && channel_is_equal(loaded, channel))
         return OK;
+
     changes->is_loaded = false;
     changes->max_end = 0;
     changes->starts_count = 0;
     changes->is_cut = false;
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
+
     enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &changes->first,
                                       &changes->below, why);
+
+    /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
     if (err == OK && row->log_index > source->base)
         err = load_window(source, rows_of(source, channel, row), 0, why);
     if (err != OK)
         return err;
+
     changes->channel_type = channel.type;
     changes->id_len = (uint32_t)channel.id.len;
     memcpy(changes->id, channel.id.data, channel.id.len);
@@ -219,6 +239,7 @@ static bool needs_scan(const struct delta_changes *changes)
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
+/* Adds the deleted range around each seq in changes->starts, until the chunk is full. */
 static enum err add_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -228,6 +249,7 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
         uint64_t start = changes->starts[i];
         if (start <= writer->at.number)
             continue; /* inside the deleted range that was just sent */
+
         struct store_row row = {.family = STORE_DELETED, .slot = source->slot, .channel = rows.channel};
         enum err err = rows_find_deleted_range(rows, start, &row.deleted);
         if (err == ERR_NOT_FOUND)
@@ -236,6 +258,7 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
             return source_fault(source, err, "deleted ranges", why);
         assert_in_tests(row.deleted.start <= start);
         assert_in_tests(row.deleted.end >= start);
+
         row.number = row.deleted.start;
         if (!source_add_row(writer, &row))
             return OK;
@@ -244,6 +267,7 @@ static enum err add_window(struct chunk_writer *writer, struct channel_rows rows
     return OK;
 }
 
+/* Adds the channel's deleted ranges that have changed since the base, window by window, until the chunk is full. */
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &writer->source->changes;
@@ -257,6 +281,8 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
             err = add_window(writer, rows, why);
         if (err != OK || writer->is_full || !changes->is_cut)
             return err;
+
+        /* The window did not have all starts. Load those after the last range that was sent. */
         err = load_window(writer->source, rows, writer->at.number, why);
         if (err != OK)
             return err;
@@ -268,12 +294,15 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
                               struct why *why)
 {
     struct msg_source *source = writer->source;
+
+    /* The row is in the last generation that began before the message was stored. */
     uint64_t index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
     while (i > 0 && source->state.generations[i - 1].id >= index)
         i--;
     if (row->body.client_msg_no.len == 0 || i == 0)
         return OK; /* the message has no dedup row, or its generation was dropped */
+
     struct store_row found = {.family = STORE_DEDUP,
                               .slot = source->slot,
                               .channel = channel,
@@ -283,11 +312,13 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
                                    &found.dedup);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "dedup rows", why);
+
     if (err == OK && message_id_of(source->slot, found.dedup.log_index, found.dedup.position) == row->message_id)
         (void)source_add_row(writer, &found);
     return OK;
 }
 
+/* Adds the dedup row of the last message of the previous chunk, which had no room for it. */
 static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -296,12 +327,14 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
                                      &source->value, &row);
     if (err != OK)
         return source_fault(source, err, "messages", why);
+
     err = add_dedup_row(writer, channel, &row, why);
     if (err == OK && !writer->is_full)
         writer->at.part = PART_MESSAGES;
     return err;
 }
 
+/* Adds the messages that were stored up to the base, and edited after it. */
 static enum err add_edited(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -313,22 +346,26 @@ static enum err add_edited(struct chunk_writer *writer, struct channel channel, 
             .family = STORE_MESSAGES, .slot = source->slot, .channel = channel, .number = store_iter_seq(iter)};
         if (store_iter_edit(iter)->log_index <= source->base)
             continue;
+
         err = store_get_message(source->store, source->snapshot, source->slot, channel, row.number, &source->value,
                                 &row.message);
         if (err == OK && source_add_row(writer, &row))
             writer->at.number = row.number;
     }
+
     enum err done = store_iter_done(iter);
     err = err == OK ? done : err;
     return err == OK ? OK : source_fault(source, err, "edited messages", why);
 }
 
+/* Adds the messages that were stored after the base, each with its dedup row unless a scan finds these. */
 static enum err add_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
     if (changes->first == 0)
         return OK;
+
     uint64_t from = writer->at.number >= changes->first ? writer->at.number + 1 : changes->first;
     struct store_iter *iter =
         store_iter_messages(source->store, source->snapshot, source->slot, channel, from, MSG_SEQ_MAX, false);
@@ -343,11 +380,14 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
         if (!source_add_row(writer, &row))
             break;
         writer->at.number = row.number;
+
+        /* If the chunk ends between a message and its dedup row, the next chunk begins with that row. */
         if (!needs_scan(changes)) {
             err = add_dedup_row(writer, channel, &row.message, why);
             writer->at.part = writer->is_full ? PART_DEDUP_ROW : PART_MESSAGES;
         }
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : source_fault(source, done, "messages", why);
 }
@@ -375,6 +415,7 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     range.slot = source->slot;
     range.after = bytes_of(writer->at.key, writer->at.key_len);
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+
     enum err err = OK;
     uint32_t seen = 0;
     while (seen < ROWS_PER_ITERATOR && store_raw_next(raw)) {
@@ -383,32 +424,39 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), NULL, &row);
         if (err != OK)
             break;
+
         if (is_needed(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw)))
             break;
         cursor_set_key(&writer->at, store_raw_key(raw));
     }
+
     *ret_more = seen == ROWS_PER_ITERATOR;
     enum err done = store_raw_done(raw);
     err = err == OK ? done : err;
     return err == OK ? OK : source_fault(source, err, what, why);
 }
 
+/* Adds the channel's dedup rows above the base by a scan, if they cannot be found through their messages. */
 static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     const struct msg_source *source = writer->source;
     const struct slot_state *state = &source->state;
     if (!needs_scan(&source->changes))
         return OK;
+
     for (uint32_t i = 0; i < state->generations_count; i++) {
         uint64_t id = state->generations[i].id;
         /* The log index of a dedup row is between the id of its generation and the id of the next generation. */
         bool is_below = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
         if (is_below || id < writer->at.generation || state->generations[i].rows == 0)
             continue;
+
+        /* The cursor's key belongs to its generation, so a new generation starts without one. */
         if (id != writer->at.generation) {
             writer->at.generation = id;
             writer->at.key_len = 0;
         }
+
         bool more = true;
         while (more && !writer->is_full) {
             enum err err = scan_rows(
@@ -438,6 +486,7 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
     const struct row_channel *row = rows.row;
     enum install_part next = PART_END;
     enum err err = OK;
+
     switch ((enum install_part)writer->at.part) {
     case PART_DELETED_RANGES:
         err = add_deleted_ranges(writer, rows, why);
@@ -464,6 +513,7 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
     case PART_END:
         break;
     }
+
     if (err == OK && !writer->is_full)
         enter_part(&writer->at, next);
     return err;
@@ -480,6 +530,7 @@ static enum err add_channel(struct chunk_writer *writer, const struct row_channe
 }
 
 /* ---- from channel to channel ------------------------------------------------------------------------ */
+/* Sets *ret to whether the channel row or the channel's last message was written after the base. */
 static enum err is_changed(struct msg_source *source, struct channel channel, const struct row_channel *row, bool *ret,
                            struct why *why)
 {
@@ -499,6 +550,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
     struct msg_source *source = writer->source;
     struct store_iter *iter =
         store_iter_channels(source->store, source->snapshot, source->slot, -1, BYTES_NONE, cursor_channel(after));
+
     enum err err = OK;
     uint32_t seen = 0;
     while (err == OK && !writer->is_full && seen < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
@@ -507,6 +559,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
         bool changed = false;
         seen++;
         cursor_set_channel(after, channel);
+
         err = is_changed(source, channel, row, &changed, why);
         if (err == OK && changed) {
             cursor_set_channel(&writer->at, channel);
@@ -514,6 +567,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
             err = add_channel(writer, row, why);
         }
     }
+
     *ret_more = seen == CHANNELS_PER_ITERATOR;
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : source_fault(source, done, "channels", why);
@@ -528,6 +582,7 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
     store_value_init(&value);
     enum err err =
         store_get_channel(source->store, source->snapshot, source->slot, cursor_channel(&writer->at), &value, &row);
+
     if (err == ERR_NOT_FOUND)
         err = why_set(why, ERR_BAD_FORMAT, "the cursor is at a channel that slot %u does not have", source->slot);
     else if (err != OK)
@@ -544,6 +599,8 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
     enum err err = OK;
     if (writer->at.id_len != 0 && writer->at.part != PART_END)
         err = continue_channel(writer, why);
+
+    /* `after` passes every channel, while the cursor moves only to those that have changed. */
     struct install_cursor after;
     after.id_len = 0;
     cursor_set_channel(&after, cursor_channel(&writer->at));
