@@ -52,16 +52,20 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
     /* A reverse iterator of RocksDB also reads the row before the one that it returns. To find that row, it steps over
      * all removed rows, even beyond its bounds. So in a channel with deletes, use the iterator only if at least two
      * messages were stored after the channel row. */
-    enum err err = rows.row->deleted_count > 0 ? get(rows, first + 1, value, ret) : OK;
-    if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
-        return err == ERR_NOT_FOUND ? get(rows, first, value, ret) : err;
+    if (rows.row->deleted_count > 0) {
+        enum err err = get(rows, first + 1, value, ret);
+        if (err == ERR_NOT_FOUND)
+            return get(rows, first, value, ret);
+        if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
+            return err;
+    }
 
     struct store_iter *iter =
         store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first, MSG_SEQ_MAX, true);
     bool is_found = store_iter_next(iter);
     if (is_found)
         *ret = found_of(store_iter_seq(iter), store_iter_message(iter));
-    err = store_iter_done(iter);
+    enum err err = store_iter_done(iter);
     return err == OK && !is_found ? ERR_NOT_FOUND : err;
 }
 
@@ -71,7 +75,9 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
 
     /* Above last_seq of the channel row nothing is deleted. So seq has a message there, or lies after the channel's
      * last message. */
-    enum err err = seq > row->last_seq && seq < MSG_SEQ_MAX ? get(rows, seq, value, ret) : ERR_NOT_FOUND;
+    enum err err = ERR_NOT_FOUND;
+    if (seq > row->last_seq && seq < MSG_SEQ_MAX)
+        err = get(rows, seq, value, ret);
     if (err == ERR_NOT_FOUND && seq > row->last_seq) {
         err = rows_find_newest(rows, value, ret);
         if (err == OK && ret->seq > seq)
@@ -82,7 +88,8 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
 
     /* The channel row has copies of the longest and of the first deleted range, so passing them needs no read. */
     seq = MIN(seq, row->last_seq);
-    if (seq >= row->longest_deleted.start && seq <= row->longest_deleted.end && seq > 0)
+    bool is_in_longest = seq >= row->longest_deleted.start && seq <= row->longest_deleted.end;
+    if (is_in_longest && seq > 0)
         seq = row->longest_deleted.start - 1;
     if (seq <= row->first_deleted_end)
         return ERR_NOT_FOUND;

@@ -16,6 +16,7 @@
 #include "msg/remote.h"
 
 enum { VERSION = 0xf1, CRC_BYTES = 4 };
+enum { SLOT_INCLUDED = 1, SLOT_DESCENDS = 2 }; /* the two low bits of the varint of an included slot */
 #define INDEX_MAX (((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1)
 #define NUMBER_MAX (((uint64_t)1 << 63) - 1)
 
@@ -26,8 +27,11 @@ uint64_t feed_filter_hash(struct feed_filter filter)
 
 bool feed_filter_matches(struct feed_filter filter, struct channel channel)
 {
-    return (filter.type < 0 || filter.type == channel.type) && channel.id.len >= filter.prefix.len &&
-           bytes_is_equal(bytes_of(channel.id.data, filter.prefix.len), filter.prefix);
+    if (filter.type >= 0 && filter.type != channel.type)
+        return false;
+    if (channel.id.len < filter.prefix.len)
+        return false;
+    return bytes_is_equal(bytes_of(channel.id.data, filter.prefix.len), filter.prefix);
 }
 
 struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, uint32_t slot_count,
@@ -52,8 +56,10 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 
         if (skipped > 0)
             buf_put_varint(buf, skipped << 1);
-        uint64_t step = slot->index >= last ? (slot->index - last) << 1 : (last - slot->index) << 1 | 1;
-        buf_put_varint(buf, step << 1 | 1);
+        if (slot->index >= last)
+            buf_put_varint(buf, (slot->index - last) << 2 | SLOT_INCLUDED);
+        else
+            buf_put_varint(buf, (last - slot->index) << 2 | SLOT_DESCENDS | SLOT_INCLUDED);
         last = slot->index;
         skipped = 0;
     }
@@ -70,14 +76,15 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
         uint64_t word = reader_varint(&codec->in);
 
         /* An even value stands for a run of slots that are not included. */
-        if ((word & 1) == 0) {
+        if ((word & SLOT_INCLUDED) == 0) {
             codec_check(codec, word != 0 && word >> 1 <= cursor->slot_count - i);
             i += word >> 1;
             continue;
         }
 
         /* An odd value is one slot. Its log index is relative to that of the previous included slot. */
-        last = (word & 2) != 0 ? last - (word >> 2) : last + (word >> 2);
+        uint64_t distance = word >> 2;
+        last = (word & SLOT_DESCENDS) != 0 ? last - distance : last + distance;
         codec_check(codec, last <= INDEX_MAX);
         cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true};
     }
@@ -124,8 +131,13 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
 static bool has_valid_scan(const struct feed_cursor *cursor)
 {
     const struct feed_scan *scan = &cursor->scan;
-    return scan->phase == FEED_NO_SCAN || (scan->slot < cursor->slot_count && cursor->slots[scan->slot].is_included &&
-                                           scan->target >= cursor->slots[scan->slot].index);
+    if (scan->phase == FEED_NO_SCAN)
+        return true;
+    if (scan->slot >= cursor->slot_count)
+        return false;
+
+    const struct feed_slot *slot = &cursor->slots[scan->slot];
+    return slot->is_included && scan->target >= slot->index;
 }
 
 enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena, struct feed_cursor *ret,

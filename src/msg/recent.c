@@ -118,16 +118,22 @@ static void add(struct recent *recent, struct change_ring *ring, struct recent_c
     *chain = ring->end;
 }
 
+/* Whether a message is the next one of the run in `change`, both in its entry and in its channel. */
+static bool continues_run(const struct recent_change *change, uint64_t index, uint16_t position, struct channel channel,
+                          uint64_t seq)
+{
+    bool is_next_in_entry = change->index == index && change->position + change->count == position;
+    return is_next_in_entry && change->seq + change->count == seq && channel_is_equal(change->channel, channel);
+}
+
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq)
 {
     uint64_t index = message_id_log_index(message_id);
     uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
     struct change_ring *ring = lock_ring(recent, message_id_slot(message_id));
 
-    /* A message that directly follows the last change, in the same entry and channel, only extends that change. */
     struct recent_change *last = ring->first < ring->end ? change_at(recent, ring, ring->end - 1) : NULL;
-    if (last != NULL && last->index == index && last->position + last->count == position &&
-        last->seq + last->count == seq && channel_is_equal(last->channel, channel))
+    if (last != NULL && continues_run(last, index, position, channel, seq))
         last->count++;
     else
         add(recent, ring,

@@ -267,9 +267,11 @@ enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struc
     codec_check(&codec, count > 0);
 
     struct msg_query *queries = arena_zero(arena, count * sizeof(*queries));
-    for (uint32_t i = 0; i < count && !codec.in.failed; i++)
-        if (!query_fields(&codec, &queries[i]) && !codec.in.failed)
+    for (uint32_t i = 0; i < count && !codec.in.failed; i++) {
+        bool is_known = query_fields(&codec, &queries[i]);
+        if (!is_known && !codec.in.failed)
             return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", queries[i].kind);
+    }
 
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "malformed queries (%zu bytes)", bytes.len);
