@@ -76,10 +76,12 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
-            if (err == ERR_WOULD_WAIT)
-                add_missing(missing, (struct msg_missing_message){p, m, head_err == OK && part->originals == NULL});
-            else if (err != OK)
+            if (err == ERR_WOULD_WAIT) {
+                bool has_head = head_err == OK && part->originals == NULL;
+                add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
+            } else if (err != OK) {
                 return err;
+            }
         }
     }
     return OK;
@@ -96,7 +98,7 @@ static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encod
     if (err != OK || encoded.len == 0)
         return err;
 
-    uint8_t kind = command_kind_of(encoded);
+    enum command_kind kind = command_kind_of(encoded);
     /* Other commands are rare. For them, only try to read the rows that they need, without filling these caches. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
         return msg_check_needed(msg, id, encoded, why);
@@ -108,8 +110,10 @@ static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encod
 
     /* Only while is_ahead is set do the lookups fill msg->absent. */
     msg->is_ahead = true;
-    err = kind == COMMAND_APPEND ? look_up_append(msg, slot, &command.append, missing, why)
-                                 : delete_check(msg, slot, &command, why);
+    if (kind == COMMAND_APPEND)
+        err = look_up_append(msg, slot, &command.append, missing, why);
+    else
+        err = delete_check(msg, slot, &command, why);
     msg->is_ahead = false;
 
     return err == OK ? heads_trim(msg, why) : err;

@@ -99,7 +99,9 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
                                 const struct message_body *message, struct dedup_hit *ret_hit, struct why *why)
 {
     enum err err = user_look_up(msg, slot, head, message->from_uid, why);
-    return err == OK && is_named(message) ? dedup_find(msg, slot, head, message, ret_hit, why) : err;
+    if (err != OK || !is_named(message))
+        return err;
+    return dedup_find(msg, slot, head, message, ret_hit, why);
 }
 
 /* As append_look_up_message, for a message of a part that has originals. */
@@ -154,8 +156,10 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
  * the command. The top of this file has the rules. */
 static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *original, uint64_t time_ms)
 {
+    if (original->timestamp_ms != 0 && original->import_position.count != 0)
+        return MAX(original->timestamp_ms, last_ms);
     if (original->timestamp_ms != 0)
-        return original->import_position.count != 0 ? MAX(original->timestamp_ms, last_ms) : original->timestamp_ms;
+        return original->timestamp_ms;
     return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
@@ -209,7 +213,13 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
         return false;
 
     uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
-    if (idle_ms == 0 || time_ms - original->timestamp_ms <= idle_ms - MIN(idle_ms, MSG_IMPORT_MS))
+    if (idle_ms == 0)
+        return false;
+
+    /* A young message keeps the channel alive by itself, for at least as long as this protection would. */
+    uint64_t age_ms = time_ms - original->timestamp_ms;
+    uint64_t protected_ms = MIN(idle_ms, MSG_IMPORT_MS);
+    if (age_ms <= idle_ms - protected_ms)
         return false;
 
     head->row.created_ms = time_ms;
@@ -273,8 +283,10 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
 
     /* If the timestamp was raised, shorten the ttl to keep the original expiry time. At least 1 s stays, because 0
      * means no ttl. */
-    if (message->expire_s > 0 && original->timestamp_ms != 0)
-        row.body.expire_s -= (uint32_t)MIN((row.timestamp_ms - original->timestamp_ms) / 1000, message->expire_s - 1);
+    if (message->expire_s > 0 && original->timestamp_ms != 0) {
+        uint64_t raised_s = (row.timestamp_ms - original->timestamp_ms) / 1000;
+        row.body.expire_s -= (uint32_t)MIN(raised_s, message->expire_s - 1);
+    }
 
     uint64_t seq = head->last_seq + 1;
     assert(original->seq == 0 || original->seq == seq);
@@ -309,8 +321,9 @@ static bool is_next(const struct plan_part *part, const struct command_original 
                     const struct original_found *found)
 {
     uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
-    bool overlaps = found->tail.end == last_seq && found->tail.start <= original->seq && original->seq <= last_seq &&
-                    last_seq < original->end_seq;
+    bool begins_in_tail =
+        found->tail.end == last_seq && found->tail.start <= original->seq && original->seq <= last_seq;
+    bool overlaps = begins_in_tail && last_seq < original->end_seq;
     return original->seq == 0 || original->seq == last_seq + 1 || overlaps;
 }
 
@@ -413,9 +426,11 @@ static enum err check_conditions(const struct command_part *part, const struct h
     if (part->expects_message && head->last_seq == head->row.deleted_count)
         return ERR_CHANNEL_EMPTY;
 
-    bool is_changed = (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
-                      (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
-    return is_changed ? ERR_SEQ_MISMATCH : OK;
+    if (part->has_expected_last_seq && part->expected_last_seq != head->last_seq)
+        return ERR_SEQ_MISMATCH;
+    if (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version)
+        return ERR_SEQ_MISMATCH;
+    return OK;
 }
 
 /* The second phase: decides and stores all messages of the entry, in order. It reads no row. */
@@ -534,13 +549,17 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
 /* Returns whether the payload of a withheld message is needed after all. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
-    for (uint32_t p = 0, position = 0; plan->originals != NULL && p < append->parts_count; p++) {
+    if (plan->originals == NULL)
+        return false;
+
+    for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         const struct plan_part *planned = &plan->parts[p];
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
-            if (original->is_withheld && !user_is_blocked(slot, part->messages[m].from_uid) &&
-                !original_is_skipped(slot, planned->head, planned->seq_base, original, &plan->originals[position]))
+            if (!original->is_withheld || user_is_blocked(slot, part->messages[m].from_uid))
+                continue;
+            if (!original_is_skipped(slot, planned->head, planned->seq_base, original, &plan->originals[position]))
                 return true;
         }
     }

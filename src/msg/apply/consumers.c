@@ -59,9 +59,10 @@ static struct consumer_state *insert(struct consumers *consumers, uint32_t at, s
     assert(consumers->count < CONSUMERS_MAX); /* a longer list could not be read again */
     struct consumer_state *items = arena_zero(arena, (consumers->count + 1) * sizeof(*items));
 
-    /* The consumers from `at` on move up by one. */
-    for (uint32_t i = 0; i < consumers->count; i++)
-        items[i + (i >= at)] = consumers->items[i];
+    for (uint32_t i = 0; i < at; i++)
+        items[i] = consumers->items[i];
+    for (uint32_t i = at; i < consumers->count; i++)
+        items[i + 1] = consumers->items[i];
     consumers->items = items;
     consumers->count++;
     return &items[at];
@@ -71,11 +72,15 @@ static struct consumer_state *insert(struct consumers *consumers, uint32_t at, s
  * the limit for one owner. */
 static bool is_full(const struct consumers *consumers, const struct command *command)
 {
+    if (consumers->count == CONSUMERS_MAX)
+        return true;
+    if ((command->flags & COMMAND_LIMITED) == 0)
+        return false;
+
     uint32_t owned = 0;
     for (uint32_t i = 0; i < consumers->count; i++)
         owned += bytes_is_equal(consumers->items[i].stated.owner, command->consumer.stated.owner);
-    return consumers->count == CONSUMERS_MAX ||
-           ((command->flags & COMMAND_LIMITED) != 0 && owned >= LIMITED_CONSUMERS_MAX);
+    return owned >= LIMITED_CONSUMERS_MAX;
 }
 
 /* Carries out the command of the entry on the list in memory. */
@@ -93,11 +98,13 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
     struct consumer_state *item = exists ? &consumers->items[at] : NULL;
 
     /* A request with another owner or filter must not change the stored consumer. */
-    enum consumer_outcome outcome = exists ? consumer_check_same(&item->stated, &stated) : CONSUMER_ACCEPTED;
-    if (outcome != CONSUMER_ACCEPTED)
-        return outcome;
-    if (exists && item->stated.owner.len > 0) /* the first owner stays */
-        stated.owner = item->stated.owner;
+    if (exists) {
+        enum consumer_outcome outcome = consumer_check_same(&item->stated, &stated);
+        if (outcome != CONSUMER_ACCEPTED)
+            return outcome;
+        if (item->stated.owner.len > 0) /* the first owner stays */
+            stated.owner = item->stated.owner;
+    }
     bool is_current = exists && item->stated.cluster == stated.cluster; /* false after a restore */
 
     switch (command->action) {
@@ -106,7 +113,8 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
             break;
         if (!exists && is_full(consumers, entry->command))
             return CONSUMER_TOO_MANY;
-        item = exists ? item : insert(consumers, at, arena);
+        if (!exists)
+            item = insert(consumers, at, arena);
         *item = (struct consumer_state){stated, entry->index, .created_ms = time_ms, .updated_ms = time_ms};
         break;
     case CONSUMER_CONFIRM:
@@ -119,8 +127,10 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
         item->updated_ms = time_ms;
         break;
     case CONSUMER_REMOVE:
-        if (exists)
-            memmove(item, item + 1, (--consumers->count - at) * sizeof(*item));
+        if (exists) {
+            consumers->count--;
+            memmove(item, item + 1, (consumers->count - at) * sizeof(*item));
+        }
         break;
     }
     return CONSUMER_ACCEPTED;

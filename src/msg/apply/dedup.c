@@ -130,8 +130,9 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
 
     enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &(struct row_deleted){0});
     hit->deleted = err == OK;
-    return err == OK || err == ERR_NOT_FOUND ? OK
-                                             : why_set(why, err, "cannot read a deleted range of slot %u", head->slot);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return why_set(why, err, "cannot read a deleted range of slot %u", head->slot);
+    return OK;
 }
 
 /* Sets hit->reused and hit->edited. The message of the dedup row must be in the store, and not deleted. */

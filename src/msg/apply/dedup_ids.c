@@ -15,7 +15,8 @@
 
 #include "msg/apply/state.h"
 
-enum { CELLS_MIN = 16, FILTER_PROBES = 3 };
+enum { CELLS_MIN = 16, CELL_BITS = 32, FILTER_PROBES = 3 };
+#define HASH_MULTIPLIER UINT64_C(0x9e3779b97f4a7c15) /* 2^64 divided by the golden ratio */
 
 struct dedup_ids {
     uint64_t count, cells_count; /* cells_count is a power of two */
@@ -32,7 +33,8 @@ static uint32_t fingerprint_of(const struct msg *msg, struct hash128 id)
 /* Returns the cell that holds the fingerprint, or else the free cell where it belongs. */
 static uint32_t *cell_of(struct dedup_ids *ids, uint32_t fingerprint)
 {
-    uint64_t mask = ids->cells_count - 1, at = fingerprint >> 1 & mask;
+    uint64_t mask = ids->cells_count - 1;
+    uint64_t at = (fingerprint >> 1) & mask; /* the lowest bit is always 1 */
     while (ids->cells[at] != 0 && ids->cells[at] != fingerprint)
         at = (at + 1) & mask;
     return &ids->cells[at];
@@ -42,17 +44,21 @@ static uint32_t *cell_of(struct dedup_ids *ids, uint32_t fingerprint)
  * highest bit of the result, so a filter can be shrunk by ORing its halves. */
 static uint64_t bit_of(const struct dedup_ids *ids, uint32_t fingerprint, uint64_t probe)
 {
-    return ((fingerprint * UINT64_C(0x9e3779b97f4a7c15) >> 32) + probe * fingerprint) & (32 * ids->cells_count - 1);
+    uint64_t first = (fingerprint * HASH_MULTIPLIER) >> 32;
+    return (first + probe * fingerprint) & (CELL_BITS * ids->cells_count - 1);
 }
 
 static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
 {
     ids->count++;
-    if (!ids->is_filter)
+    if (!ids->is_filter) {
         *cell_of(ids, fingerprint) = fingerprint;
-    for (uint64_t probe = 0; ids->is_filter && probe < FILTER_PROBES; probe++) {
+        return;
+    }
+
+    for (uint64_t probe = 0; probe < FILTER_PROBES; probe++) {
         uint64_t bit = bit_of(ids, fingerprint, probe);
-        ids->cells[bit / 32] |= UINT32_C(1) << bit % 32;
+        ids->cells[bit / CELL_BITS] |= UINT32_C(1) << bit % CELL_BITS;
     }
 }
 
@@ -64,7 +70,7 @@ static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
 
     for (uint64_t probe = 0; probe < FILTER_PROBES; probe++) {
         uint64_t bit = bit_of(ids, fingerprint, probe);
-        if ((ids->cells[bit / 32] >> bit % 32 & 1) == 0)
+        if ((ids->cells[bit / CELL_BITS] >> bit % CELL_BITS & 1) == 0)
             return true;
     }
     return false;
@@ -146,9 +152,12 @@ static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_co
         return true;
 
     struct dedup_ids **largest = NULL;
-    for (struct dedup_ids **at = slot->ids; at < slot->ids + slot->state.generations_count; at++)
-        if (*at != NULL && (largest == NULL || (*at)->cells_count > (*largest)->cells_count))
+    for (struct dedup_ids **at = slot->ids; at < slot->ids + slot->state.generations_count; at++) {
+        if (*at == NULL)
+            continue;
+        if (largest == NULL || (*at)->cells_count > (*largest)->cells_count)
             largest = at;
+    }
 
     if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
         *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, true);

@@ -92,7 +92,8 @@ static void add_totals(struct totals *sum, const struct row_deleted *row)
 static enum err take_ranges(struct msg *msg, const struct head *head, const struct command_delete *command,
                             struct removal *removal, struct why *why)
 {
-    struct range *ranges = removal->ranges = arena_alloc(&msg->arena, (command->ranges_count + 1) * sizeof(*ranges));
+    struct range *ranges = arena_alloc(&msg->arena, (command->ranges_count + 1) * sizeof(*ranges));
+    removal->ranges = ranges;
     uint64_t previous_end = 0;
     for (uint32_t i = 0; i < command->ranges_count; i++) {
         struct range range = command->ranges[i];
@@ -118,8 +119,9 @@ static enum err take_ranges(struct msg *msg, const struct head *head, const stru
 static bool is_beyond_last(const struct head *head, const struct command *command)
 {
     const struct command_delete *delete_ = &command->delete_;
-    return (command->flags & COMMAND_CLAMP) == 0 && delete_->ranges_count > 0 &&
-           delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
+    if ((command->flags & COMMAND_CLAMP) != 0 || delete_->ranges_count == 0)
+        return false;
+    return delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
 }
 
 /* Returns the running totals before a message: its own totals, minus the message as it was before any edit. */
@@ -151,8 +153,12 @@ static enum err message_fault(const struct head *head, uint64_t seq, enum err er
 /* Reads the running totals of the channel at seq, which is 0 or in no deleted range. */
 static enum err read_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret, struct why *why)
 {
-    if (seq == 0 || seq == head->last_seq) {
-        *ret = seq == 0 ? (struct totals){0} : head->totals;
+    if (seq == 0) {
+        *ret = (struct totals){0};
+        return OK;
+    }
+    if (seq == head->last_seq) {
+        *ret = head->totals;
         return OK;
     }
 
@@ -524,7 +530,10 @@ static struct delete_demand demand_of(const struct command_delete *delete_)
 /* Whether the command concerns a seq that the channel has used: by one of its ranges, or by its demand. */
 static bool asks_for_seqs(const struct head *head, const struct command *command, const struct removal *removal)
 {
-    return removal->ranges_count > 0 || (head->last_seq > 0 && command->delete_.origin.demand.last_seq != 0);
+    if (removal->ranges_count > 0)
+        return true;
+    bool has_demand = command->delete_.origin.demand.last_seq != 0;
+    return has_demand && head->last_seq > 0;
 }
 
 /* Computes the changes and the outcome of a delete that asks for seqs. */
@@ -606,7 +615,8 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
         replace_old(msg, head, tail, &removal);
     else
         *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
-    tail->end = head->last_seq = end;
+    tail->end = end;
+    head->last_seq = end;
     put_merged(msg, slot, head, &removal);
 
     struct bytes old = head->row.skipped;

@@ -59,6 +59,14 @@ static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target 
     return OK;
 }
 
+/* Whether the last edit of a message has replaced the expected version with the payload of `edit`. */
+static bool is_result_of(const struct row_message *row, const struct command_edit *edit)
+{
+    if (row->edit.log_index == 0 || message_version(&row->body) != edit->expected_version + 1)
+        return false;
+    return row->body.payload_encoding == edit->payload_encoding && bytes_is_equal(row->body.payload, edit->payload);
+}
+
 /* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
 static enum err look_up(struct msg *msg, struct slot *slot, const struct command *command, struct edit_target *ret,
                         struct why *why)
@@ -83,16 +91,16 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     if (err != OK)
         return read_fault(head, err, edit->seq, why);
 
-    /* The edit is a duplicate if the stored message is exactly what it would have produced. */
     const struct message_body *body = &ret->row.body;
     ret->result = (struct msg_edit_result){.version = message_version(body), .edited_ms = body->edited_ms};
-    ret->result.duplicate = ret->row.edit.log_index != 0 && ret->result.version == edit->expected_version + 1 &&
-                            body->payload_encoding == edit->payload_encoding &&
-                            bytes_is_equal(body->payload, edit->payload);
-    ret->result.delete_index = ret->result.duplicate ? ret->row.edit.log_index : 0;
+    if (!is_result_of(&ret->row, edit))
+        return OK;
+
+    ret->result.duplicate = true;
+    ret->result.delete_index = ret->row.edit.log_index;
 
     bool erases = (command->flags & COMMAND_ERASE) != 0;
-    return ret->result.duplicate && erases ? check_erased(msg, slot->id, ret, why) : OK;
+    return erases ? check_erased(msg, slot->id, ret, why) : OK;
 }
 
 /* Sets VERSION_MISMATCH or USER_BLOCKED, unless look_up has already decided the result. */
@@ -141,7 +149,8 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
 
     /* The size of a channel is totals.bytes - deleted_bytes, so a longer payload lowers deleted_bytes (modulo 2^64). */
     head->row.deleted_bytes -= more_bytes;
-    head->row.edited_count += old->edit.log_index == 0;
+    if (old->edit.log_index == 0) /* the first edit of this message */
+        head->row.edited_count++;
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -239,12 +248,14 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
         edits->items[edits->count++] = (struct edited){seq, store_iter_edit(iter)->excess};
         if (edits->count == count_max) {
             ranges[*at].end = seq;
-            *count = ++*at;
+            ++*at;
+            *count = *at;
             break;
         }
     }
 
-    *at = is_found ? *at : *count;
+    if (!is_found) /* no range has another edited message */
+        *at = *count;
     return store_iter_done(iter);
 }
 

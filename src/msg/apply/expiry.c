@@ -146,7 +146,9 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
     if (err == OK && (!retention_rules_decode(bytes, arena, ret) || ret->revision == 0))
         err = ERR_CORRUPT;
     store_value_done(&value);
-    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read the rules of slot %u", slot);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return why_set(why, err, "cannot read the rules of slot %u", slot);
+    return OK;
 }
 
 /* Sets the rules of a slot in memory. Slots with the same rules share them. */
@@ -193,15 +195,20 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     expiry_check_now(msg, slot->id, (struct channel){0});
 }
 
+/* Whether a command takes effect. A copy from slot 0 replaces any earlier revision. A change applies only in slot 0,
+ * and only to the revision before it. */
+static bool accepts_rules(const struct slot *slot, const struct command_rules *command)
+{
+    uint64_t revision = command->rules.revision;
+    if (command->is_copy)
+        return revision > slot->rules.revision;
+    return slot->id == 0 && revision == slot->rules.revision + 1;
+}
+
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_rules *command = &entry->command->rules;
-    uint64_t revision = command->rules.revision;
-
-    /* A copy from slot 0 replaces any earlier revision. A change applies only in slot 0, and only to the revision
-     * before it. */
-    bool fits =
-        command->is_copy ? revision > slot->rules.revision : slot->id == 0 && revision == slot->rules.revision + 1;
+    bool fits = accepts_rules(slot, command);
     if (fits)
         rules_put(msg, slot, &command->rules);
 

@@ -284,14 +284,17 @@ static enum err change_rows(struct forget *forget, const struct head *head, cons
     struct slot_state *state = &forget->slot->state;
     enum err err = anonymize_records(forget);
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
-        err = state->generations[i].rows == 0 ? OK : anonymize_dedup_rows(forget, &state->generations[i]);
+        if (state->generations[i].rows != 0)
+            err = anonymize_dedup_rows(forget, &state->generations[i]);
     if (forget->steps >= FORGET_STEPS_MAX)
         return err; /* keep the user rows until the end, because a job finds the channel through them */
 
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
     *ret_is_gone = !command->has_more_users;
-    return err == OK && *ret_is_gone ? remove_channel(forget, head) : err;
+    if (err != OK || command->has_more_users)
+        return err;
+    return remove_channel(forget, head);
 }
 
 /* Adds the delete record that says that the channel is gone. */

@@ -21,7 +21,8 @@
 #include "msg/apply/expiry.h"
 
 enum {
-    HEAD_KEY_MAX = 4 + 1 + CHANNEL_ID_MAX_BYTES,
+    HEAD_KEY_ID_AT = sizeof(uint32_t) + 1, /* in a key, the channel's id follows the slot and the type */
+    HEAD_KEY_MAX = HEAD_KEY_ID_AT + CHANNEL_ID_MAX_BYTES,
     HEAD_OVERHEAD_BYTES = 96 /* estimate for a head's map entry and the allocator's padding */
 };
 
@@ -29,9 +30,9 @@ enum {
 static struct bytes head_key(uint32_t slot, struct channel channel, uint8_t space[HEAD_KEY_MAX])
 {
     memcpy(space, &slot, sizeof(slot));
-    space[4] = channel.type;
-    memcpy(space + 5, channel.id.data, channel.id.len);
-    return bytes_of(space, 5 + channel.id.len);
+    space[sizeof(slot)] = channel.type;
+    memcpy(space + HEAD_KEY_ID_AT, channel.id.data, channel.id.len);
+    return bytes_of(space, HEAD_KEY_ID_AT + channel.id.len);
 }
 
 void heads_init(struct msg *msg)
@@ -141,9 +142,9 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     head->last_seq = last.seq;
     head->last_timestamp_ms = last.timestamp_ms;
     head->totals = last.totals;
-    return message_id_log_index(last.message_id) <= slot->applied.index
-               ? OK
-               : read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
+    if (message_id_log_index(last.message_id) > slot->applied.index)
+        return read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
+    return OK;
 }
 
 static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)

@@ -68,8 +68,10 @@ static bool add_found(void *arg, const struct job_entry *entry)
             arena_grow(search->source.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
 
     search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], NULL);
-    found->count += search->err == OK;
-    return search->err == OK;
+    if (search->err != OK)
+        return false;
+    found->count++;
+    return true;
 }
 
 static enum err run_search(struct search *search, struct job_rows *ret, struct why *why)
@@ -280,15 +282,18 @@ void job_withhold(struct row_delete_job *row)
 
 /* Returns the state of a job after a command. A job ends once, and then keeps its state: an END can be repeated, and a
  * CANCEL can arrive after the job has finished in this slot. */
-static uint8_t next_state(uint8_t state, uint8_t step)
+static enum delete_job_state next_state(enum delete_job_state state, enum delete_job_step step)
 {
-    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_END)
+    if (state != DELETE_JOB_RUNNING)
+        return state;
+
+    if (step == DELETE_JOB_END)
         return DELETE_JOB_DONE;
-    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_END_HELD)
+    if (step == DELETE_JOB_END_HELD)
         return DELETE_JOB_HELD;
-    if (state == DELETE_JOB_RUNNING && step == DELETE_JOB_CANCEL)
+    if (step == DELETE_JOB_CANCEL)
         return DELETE_JOB_CANCELLED;
-    return state;
+    return DELETE_JOB_RUNNING;
 }
 
 /* Appends the numbers of the channels that have the selection's id. There is one for each type at most. */
@@ -341,7 +346,11 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
     }
 
     struct buf numbers = BUF_INIT;
-    enum err err = (has_id ? list_channels_with_id : list_channels_with_prefix)(source, selection, &numbers);
+    enum err err;
+    if (has_id)
+        err = list_channels_with_id(source, selection, &numbers);
+    else
+        err = list_channels_with_prefix(source, selection, &numbers);
     if (err == OK && numbers.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->channels = JOB_CHANNELS_LISTED;
         row->channel_numbers = arena_copy(source.arena, buf_bytes(&numbers));
@@ -378,14 +387,19 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
         store_iter_user_channels(source.store, source.snapshot, source.slot, user, (struct channel){0});
 
     enum err err = OK;
-    while (err == OK && map_count(listed) <= JOB_USER_CHANNELS_MAX && store_iter_next(iter)) {
+    while (map_count(listed) <= JOB_USER_CHANNELS_MAX && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         if (!selection_has_channel(selection, channel))
             continue;
 
         struct row_channel row;
         err = store_get_channel(source.store, source.snapshot, source.slot, channel, &value, &row);
-        if (err == OK && map_put_u64(listed, row.number, listed) == NULL)
+        if (err != OK)
+            break;
+
+        /* `listed` is a set: its values only need to differ from NULL. */
+        bool is_new = map_put_u64(listed, row.number, listed) == NULL;
+        if (is_new)
             buf_put_le64(numbers, row.number);
     }
 
@@ -468,20 +482,25 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct row_delete_job *old, struct why *why)
 {
-    uint8_t step = entry->command->delete_job.step;
+    enum delete_job_step step = entry->command->delete_job.step;
     struct row_delete_job row = *old;
-    row.state = next_state(old->state, step);
+    row.state = (uint8_t)next_state(old->state, step);
     row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
     row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
     row.awaits_lift = old->awaits_lift && step != DELETE_JOB_CANCEL; /* no one should repeat a cancelled job */
-    if (row.state == old->state && row.blocks == old->blocks && row.is_partial == old->is_partial &&
-        row.awaits_lift == old->awaits_lift)
+
+    bool ends = row.state != old->state;
+    bool changes_flags =
+        row.blocks != old->blocks || row.is_partial != old->is_partial || row.awaits_lift != old->awaits_lift;
+    if (!ends && !changes_flags)
         return OK;
 
-    assert(row.state == old->state || old->state == DELETE_JOB_RUNNING); /* a job ends once */
-    enum err err = row.state == old->state ? OK : end(msg, slot, entry, &row, why);
-    if (err != OK)
-        return err;
+    if (ends) {
+        assert(old->state == DELETE_JOB_RUNNING); /* a job ends once */
+        enum err err = end(msg, slot, entry, &row, why);
+        if (err != OK)
+            return err;
+    }
 
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
@@ -573,10 +592,10 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
         return err;
 
     struct row_delete_job *job = &concerned.jobs.rows[0];
-    uint8_t state = next_state(job->state, command->step);
+    enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
         return OK;
-    job->state = state;
+    job->state = (uint8_t)state;
     err = list_selected(source_of(reader, slot), job, why);
     if (err != OK || state != DELETE_JOB_DONE)
         return err;
@@ -626,7 +645,9 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
                        struct map *counted)
 {
     /* The jobs are in the order in which they began, and most records are older than all of them. */
-    if (running->count == 0 || record->log_index < running->rows[0].log_index || record->trace.is_last)
+    if (running->count == 0 || record->log_index < running->rows[0].log_index)
+        return;
+    if (record->trace.is_last) /* the record of a FORGET, not of a delete */
         return;
 
     /* A job's deletes have its id as their request id. Skip those that its row already counts. */

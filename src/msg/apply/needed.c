@@ -168,8 +168,9 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
         err = check_command(&reader, id, &command, why);
 
     /* Otherwise read this thread's share of the list. */
+    uint64_t first = (uint64_t)missing->count * share / shares;
     uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
-    for (uint64_t i = (uint64_t)missing->count * share / shares; err == OK && i < end; i++)
+    for (uint64_t i = first; err == OK && i < end; i++)
         err = read_message(&reader, &slot, &command.append, missing->messages[i], why);
 
     reader_close(&reader);
@@ -228,9 +229,10 @@ struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded)
     if (reads_rows)
         reader_open(&reader, msg);
 
-    bool has_changed =
-        is_valid && withhold_payloads(reads_rows ? &reader : NULL, msg->blocks, slot, &command.append, &arena);
-    struct blob *ret = has_changed ? command_encode(&command) : NULL;
+    struct msg *reader_or_null = reads_rows ? &reader : NULL;
+    struct blob *ret = NULL;
+    if (is_valid && withhold_payloads(reader_or_null, msg->blocks, slot, &command.append, &arena))
+        ret = command_encode(&command);
 
     if (reads_rows)
         reader_close(&reader);

@@ -50,7 +50,9 @@ bool original_is_new(const struct command_original *original, const struct dedup
 
     /* A message with a new original seq is new: its source has used the client_msg_no twice. But if the first message
      * is deleted or edited, only a later timestamp shows that this is not the old text again. */
-    return original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited);
+    if (hit->deleted || hit->edited)
+        return original->timestamp_ms > hit->row.timestamp_ms;
+    return true;
 }
 
 struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms)
@@ -106,9 +108,11 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
 {
     /* The hole is new: find the deleted range at the channel's end. There is none if a message was stored after the
      * channel row, because each delete writes that row. */
-    if (hole->seq > head->last_seq)
-        return head->row.last_seq < head->last_seq ? OK
-                                                   : read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
+    if (hole->seq > head->last_seq) {
+        if (head->row.last_seq < head->last_seq)
+            return OK;
+        return read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
+    }
 
     /* The hole begins at a seq that the channel has used. One deleted range must cover all its seqs up to the last
      * one. */
@@ -130,10 +134,11 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
     enum err err = ERR_NOT_FOUND;
     if (original->seq > deleted_range.end) { /* try the message first: searching for a deleted range costs much more */
         err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
-        enum err searched =
-            err == ERR_NOT_FOUND ? read_deleted_range(msg, head, original->seq, &deleted_range, why) : OK;
-        if (searched != OK)
-            return searched;
+        if (err == ERR_NOT_FOUND) {
+            enum err range_err = read_deleted_range(msg, head, original->seq, &deleted_range, why);
+            if (range_err != OK)
+                return range_err;
+        }
     }
 
     /* The seq is deleted. A message that is later than the channel's last timestamp cannot be the deleted one. */
@@ -177,9 +182,12 @@ static void look_up_time(const struct head *head, const struct command_original 
                          struct msg_append_result *ret)
 {
     const struct row_channel *row = &head->row;
-    bool may_be_gone = (row->deleted_count > 0 || row->edited_count > 0) &&
-                       (original->timestamp_ms <= row->last_timestamp_ms || row->skipped.len > 0);
-    if (may_be_gone && original_check_time(original, head->last_timestamp_ms, UINT64_MAX, ret) != OK)
+    if (row->deleted_count == 0 && row->edited_count == 0)
+        return;
+    if (original->timestamp_ms > row->last_timestamp_ms && row->skipped.len == 0)
+        return;
+
+    if (original_check_time(original, head->last_timestamp_ms, UINT64_MAX, ret) != OK)
         ret->deleted = true;
 }
 

@@ -122,6 +122,9 @@ enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum 
     store_snapshot_free(msg->store, snapshot);
 
     if (err == OK)
-        *ret = (struct msg_proof){log_index <= state.proven.applied, row.log_index != 0, row.time_ms, row.replicas};
+        *ret = (struct msg_proof){.is_applied = log_index <= state.proven.applied,
+                                  .is_purged = row.log_index != 0,
+                                  .purged_ms = row.time_ms,
+                                  .replicas = row.replicas};
     return err;
 }

@@ -73,8 +73,9 @@ uint64_t floor_skip_removed(struct floor floor, uint64_t index)
 
 struct range floor_part(struct floor old, struct floor raised, int part)
 {
-    return part == 0 ? (struct range){old.requested + 1, MIN(raised.requested, old.index)}
-                     : (struct range){old.index + 1, raised.index};
+    if (part == 0)
+        return (struct range){old.requested + 1, MIN(raised.requested, old.index)};
+    return (struct range){old.index + 1, raised.index};
 }
 
 enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
@@ -117,7 +118,8 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, counted);
-            floor.kept_count -= part == 0;
+            if (part == 0) /* an earlier floor has kept this record */
+                floor.kept_count--;
             ++*ret_removed;
         }
         err = store_iter_done(iter);
@@ -173,8 +175,8 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
         return err;
 
     /* Removing the limits of a channel that does not exist must not create it. */
-    bool none = set->max_age_ms == 0 && set->max_messages == 0 && set->max_bytes == 0;
-    if (!head->exists && none)
+    bool has_limits = set->max_age_ms != 0 || set->max_messages != 0 || set->max_bytes != 0;
+    if (!head->exists && !has_limits)
         return OK;
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
@@ -187,9 +189,9 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     memcpy(head->retention, buf.data, MSG_RETENTION_BYTES);
     buf_done(&buf);
 
-    head->row.retention = none ? BYTES_NONE : bytes_of(head->retention, MSG_RETENTION_BYTES);
+    head->row.retention = has_limits ? bytes_of(head->retention, MSG_RETENTION_BYTES) : BYTES_NONE;
     head_put_row(msg, slot, head, entry->index);
-    if (!none)
+    if (has_limits)
         expiry_check_now(msg, slot->id, head->channel);
     return OK;
 }

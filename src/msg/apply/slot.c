@@ -122,8 +122,10 @@ struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct by
 
 struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value)
 {
-    bool is_logical = key != STORE_SLOT_STATE && store_is_replicated_key(key);
-    return is_logical && value.len != 0 ? slot_value_hash(slot, key, value) : (struct hash128){0};
+    bool is_in_digest = key != STORE_SLOT_STATE && store_is_replicated_key(key);
+    if (!is_in_digest || value.len == 0)
+        return (struct hash128){0};
+    return slot_value_hash(slot, key, value);
 }
 
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index)

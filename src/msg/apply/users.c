@@ -235,14 +235,17 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
         return OK;
 
     /* The read below does not see a row that the open batch removes or marks as idle. */
-    enum err err = msg->users_removed_batch_no == msg->batch_no ? msg_apply_flush(msg, why) : OK;
+    enum err err = OK;
+    if (msg->users_removed_batch_no == msg->batch_no)
+        err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
 
     struct row_user_channel row = {0};
-    err = absent_has(msg, hash)
-              ? ERR_NOT_FOUND
-              : store_get_user_channel(msg->store, msg->snapshot, slot->id, from_uid, head->channel, &row);
+    if (absent_has(msg, hash))
+        err = ERR_NOT_FOUND;
+    else
+        err = store_get_user_channel(msg->store, msg->snapshot, slot->id, from_uid, head->channel, &row);
     if (err != OK && err != ERR_NOT_FOUND)
         return why_set(why, err, "cannot read a row of a user in slot %u", slot->id);
     if (err == ERR_NOT_FOUND)

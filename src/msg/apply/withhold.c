@@ -61,16 +61,19 @@ static void withhold_part(struct withholding *state, struct command_part *part)
     struct command_original *originals = NULL;
     struct head *head = NULL;
     uint64_t seq_base = 0;
-    bool has_head = state->reader != NULL && part->originals != NULL &&
-                    append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
+    bool has_head = false;
+    if (state->reader != NULL && part->originals != NULL)
+        has_head = append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
 
     for (uint32_t m = 0; m < part->messages_count; m++) {
         const struct command_original *original = original_of(part, m);
         struct original_found found = {0};
-        bool is_skipped =
-            has_head && original->end_seq == 0 &&
-            original_look_up(state->reader, head, seq_base, &part->messages[m], original, &found, NULL) == OK &&
-            original_is_skipped(&state->slot, head, seq_base, original, &found);
+        bool is_hole = original->end_seq != 0;
+        bool is_skipped = false;
+        if (has_head && !is_hole) {
+            enum err err = original_look_up(state->reader, head, seq_base, &part->messages[m], original, &found, NULL);
+            is_skipped = err == OK && original_is_skipped(&state->slot, head, seq_base, original, &found);
+        }
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
