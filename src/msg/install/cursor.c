@@ -62,8 +62,8 @@ static bool fits(const struct install_cursor *cursor)
     if (cursor->step == STEP_DONE || cursor->step == STEP_VALUES)
         return cursor->kind == MSG_INSTALL_DELTA || cursor->kind == MSG_INSTALL_FULL;
     if (cursor->step == STEP_RECORDS || cursor->step == STEP_CHANGES) {
-        return cursor->kind == MSG_INSTALL_DELTA && cursor->part <= PART_END &&
-               (cursor->part == 0) == (cursor->id_len == 0);
+        bool has_part = cursor->part != 0, has_channel = cursor->id_len != 0;
+        return cursor->kind == MSG_INSTALL_DELTA && cursor->part <= PART_END && has_part == has_channel;
     }
     if (cursor->step == STEP_CHANGED_USERS)
         return cursor->kind == MSG_INSTALL_DELTA;
@@ -83,9 +83,9 @@ enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct wh
     struct codec codec = codec_reader(bytes, NULL);
     ret->id_len = ret->key_len = 0;
     cursor_fields(&codec, ret);
-    return codec_is_done(&codec) && fits(ret)
-               ? OK
-               : why_set(why, ERR_BAD_FORMAT, "malformed install cursor (%zu bytes)", bytes.len);
+    if (!codec_is_done(&codec) || !fits(ret))
+        return why_set(why, ERR_BAD_FORMAT, "malformed install cursor (%zu bytes)", bytes.len);
+    return OK;
 }
 
 uint8_t step_of_family(enum store_family family)

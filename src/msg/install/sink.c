@@ -81,9 +81,9 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     sink_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
     switch ((enum store_slot_key)row->number) {
     case STORE_SLOT_FLOOR:
-        return floor_decode(row->small, &sink->run.state.floor)
-                   ? OK
-                   : why_set(why, ERR_CORRUPT, "malformed floor of slot %u", sink->slot);
+        if (!floor_decode(row->small, &sink->run.state.floor))
+            return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", sink->slot);
+        return OK;
     case STORE_SLOT_GENERATIONS:
         return sink_set_generations(sink, row->small, why);
     case STORE_SLOT_INSTALLING:
@@ -200,7 +200,7 @@ static enum err bad_chunk(const struct msg_sink *sink, const char *what, struct 
 
 /* The position of the last row of a full install. The next row must follow it. */
 struct row_order {
-    uint8_t step;
+    enum install_step step;
     struct bytes key;
 };
 
@@ -212,7 +212,7 @@ static struct row_order order_of(const struct install_cursor *at)
 /* Returns whether a row of a full install comes after *last, and moves *last to it. */
 static bool follows(const struct chunk_row *row, struct row_order *last)
 {
-    uint8_t step = step_of_family((enum store_family)row->family);
+    enum install_step step = step_of_family((enum store_family)row->family);
     bool fits = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
     *last = (struct row_order){step, row->key};
     return fits;
@@ -227,9 +227,11 @@ static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cu
     if (memcmp(cursor->counts, counts, sizeof(cursor->counts)) != 0)
         return false;
 
-    /* The rows of a delta have no order to check. In a full install, the cursor must be in a later step than the
-     * last row, or have the key of that row. The cursor of STEP_VALUES has no key. */
-    if (sink->kind == MSG_INSTALL_DELTA || cursor->step > last.step)
+    if (sink->kind == MSG_INSTALL_DELTA) /* its rows have no order to check */
+        return true;
+
+    /* The cursor must be in a later step than the last row, or have that row's key. STEP_VALUES uses no key. */
+    if (cursor->step > last.step)
         return true;
     if (cursor->step < last.step)
         return false;
@@ -255,7 +257,10 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
         if (sink->kind == MSG_INSTALL_FULL && !follows(&raw, last))
             return bad_chunk(sink, "rows out of order", why);
 
-        err = sink->kind == MSG_INSTALL_FULL ? take(sink, &row, &raw, why) : sink_merge(sink, &row, &raw, why);
+        if (sink->kind == MSG_INSTALL_FULL)
+            err = take(sink, &row, &raw, why);
+        else
+            err = sink_merge(sink, &row, &raw, why);
         if (err != OK)
             return err;
         counts[raw.family]++;
@@ -341,8 +346,10 @@ static enum err check_state(struct msg_sink *sink, struct why *why)
     const struct slot_state *state = &sink->run.state;
     struct bytes stored;
     enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_STATE, &sink->value, &stored);
-    if (err == ERR_NOT_FOUND)
-        return state->channels == 0 && state->delete_records == 0 ? OK : differs(sink, "state", why);
+    if (err == ERR_NOT_FOUND) {
+        bool is_empty = state->channels == 0 && state->delete_records == 0;
+        return is_empty ? OK : differs(sink, "state", why);
+    }
     if (err != OK)
         return sink_fault(sink, err, "values", why);
 

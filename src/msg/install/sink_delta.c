@@ -150,9 +150,14 @@ static enum err merge_value(struct msg_sink *sink, const struct store_row *row, 
     /* The user rows go in the same batch as the value, so that an interrupted delta cannot leave one without the
      * other. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
+    if (!has_missed_drop)
+        return OK;
+
     bool has_removed = false;
-    err = has_missed_drop ? remove_user_channels(sink, &has_removed, why) : OK;
-    return err == OK && has_removed ? sink_write(sink, why) : err; /* later reads must see the removal */
+    err = remove_user_channels(sink, &has_removed, why);
+    if (err != OK || !has_removed)
+        return err;
+    return sink_write(sink, why); /* later reads must see the removal */
 }
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
@@ -241,7 +246,8 @@ static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t
         return sink_fault(sink, err, "messages", why);
 
     sink_sub(sink, hash128_sub(row.totals.digest, before.digest));
-    *first = *first == 0 ? from : *first;
+    if (*first == 0)
+        *first = from;
     *last = seq;
     return OK;
 }
@@ -552,8 +558,9 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     case STORE_USERS:
         if (row->kind == STORE_USERS_PROOF)
             return merge_proof(sink, row, why);
-        return row->kind == STORE_USERS_JOB ? merge_delete_job(sink, row, why)
-                                            : merge_user_channel(sink, row, raw, why);
+        if (row->kind == STORE_USERS_JOB)
+            return merge_delete_job(sink, row, why);
+        return merge_user_channel(sink, row, raw, why);
     case STORE_DEFAULT:
     case STORE_INDEXES:
     case STORE_FAMILIES:
@@ -590,8 +597,10 @@ static enum err read_edits(struct store *store, const struct store_row *row, str
 static enum err read_own(struct store *store, const struct store_row *row, struct store_value *value)
 {
     struct store_row own;
-    if (row->family == STORE_MESSAGES || row->family == STORE_DELETED)
-        return read_channel_at(store, row, row->family == STORE_DELETED ? row->deleted.end : MSG_SEQ_MAX, value);
+    if (row->family == STORE_MESSAGES)
+        return read_channel_at(store, row, MSG_SEQ_MAX, value);
+    if (row->family == STORE_DELETED)
+        return read_channel_at(store, row, row->deleted.end, value);
     if (row->family == STORE_CHANNELS)
         return store_get_channel(store, NULL, row->slot, row->channel, value, &own.channel_row);
     if (row->family == STORE_DELETE_LOG)
@@ -622,13 +631,16 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         if (err != OK || row.slot >= msg->slot_count)
             break;
 
-        if (row.family == STORE_DELETED || (row.family == STORE_MESSAGES && row.message.edit.log_index != 0))
+        bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
+        if (row.family == STORE_DELETED || is_edited)
             err = read_edits(msg->store, &row, &value);
 
         /* The sink loads a channel once for a run of its messages, so only the first of them needs these reads. */
-        if (row.family == STORE_MESSAGES && channel_is_equal(row.channel, last))
-            continue;
-        last = row.family == STORE_MESSAGES ? row.channel : last;
+        if (row.family == STORE_MESSAGES) {
+            if (channel_is_equal(row.channel, last))
+                continue;
+            last = row.channel;
+        }
         err = read_own(msg->store, &row, &value);
     }
 

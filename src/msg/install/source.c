@@ -113,16 +113,17 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
     struct chunk_row row = {(uint8_t)family, key, value};
 
     /* The first row of a chunk may exceed the limits. Otherwise a large row could never be sent. */
-    if (!chunk_out_is_empty(chunk) &&
-        (chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes)) {
+    bool is_over_limit =
+        chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes;
+    if (is_over_limit && !chunk_out_is_empty(chunk))
         writer->is_full = true;
-    } else {
+    else
         writer->is_full = !chunk_out_add(writer->chunk, &row);
-    }
+    if (writer->is_full)
+        return false;
 
-    if (!writer->is_full)
-        writer->at.counts[family]++;
-    return !writer->is_full;
+    writer->at.counts[family]++;
+    return true;
 }
 
 bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
@@ -163,8 +164,11 @@ static enum err add_rows(struct chunk_writer *writer, enum store_family family)
     struct store_raw_range range = {
         .family = family, .slot = source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
-    while (store_raw_next(raw) && source_add(writer, family, store_raw_key(raw), store_raw_value(raw)))
+    while (store_raw_next(raw)) {
+        if (!source_add(writer, family, store_raw_key(raw), store_raw_value(raw)))
+            break;
         cursor_set_key(&writer->at, store_raw_key(raw));
+    }
     return store_raw_done(raw);
 }
 

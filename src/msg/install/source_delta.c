@@ -78,10 +78,17 @@ static enum err probe(struct msg_source *source, struct channel_rows rows, uint6
 {
     struct found_message found;
     enum err err = rows_find_before(rows, seq, &source->value, &found);
-    *ret_seq = err == OK ? found.seq : 0;
-    assert_in_tests(*ret_seq <= seq);
-    *ret_above = err == OK && message_id_log_index(found.message_id) > base;
-    return err == OK || err == ERR_NOT_FOUND ? OK : source_fault(source, err, "messages", why);
+    *ret_seq = 0;
+    *ret_above = false;
+    if (err == ERR_NOT_FOUND)
+        return OK;
+    if (err != OK)
+        return source_fault(source, err, "messages", why);
+
+    assert_in_tests(found.seq <= seq);
+    *ret_seq = found.seq;
+    *ret_above = message_id_log_index(found.message_id) > base;
+    return OK;
 }
 
 enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
@@ -101,10 +108,10 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
     /* Step back from the end in doubling steps, because few messages are usually new. Bisect after the first older
      * message. Invariant: messages with a seq >= high were stored after the log index `base`; those with a seq <=
      * low were not. */
-    bool gallops = true;
+    bool is_doubling = true;
     while (low + 1 < high) {
         uint64_t at = low + (high - low) / 2;
-        if (gallops && high - low > step) {
+        if (is_doubling && high - low > step) {
             at = high - step;
             step *= 2;
         }
@@ -115,7 +122,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
         if (above) {
             high = seq;
         } else {
-            gallops = false;
+            is_doubling = false;
             low = at;
             below = seq;
         }
@@ -183,12 +190,13 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
     if (err != OK)
         return err;
 
-    /* The ranges of an edit's record are not deleted, so they are left out. */
     struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, &rows.channel,
                                                     source->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        for (uint32_t i = 0; i < record->ranges_count && !delete_is_edit(&record->origin); i++) {
+        if (delete_is_edit(&record->origin)) /* its ranges are not deleted */
+            continue;
+        for (uint32_t i = 0; i < record->ranges_count; i++) {
             add_start(changes, record->ranges[i].start);
             if (record->ranges[i].end > changes->max_end)
                 changes->max_end = record->ranges[i].end;
@@ -389,7 +397,9 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : source_fault(source, done, "messages", why);
+    if (err == OK && done != OK)
+        return source_fault(source, done, "messages", why);
+    return err;
 }
 
 /* Whether the receiver needs a dedup row, or a row of STORE_USERS. */
@@ -448,7 +458,8 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
         uint64_t id = state->generations[i].id;
         /* The log index of a dedup row is between the id of its generation and the id of the next generation. */
         bool is_below = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
-        if (is_below || id < writer->at.generation || state->generations[i].rows == 0)
+        bool is_sent = id < writer->at.generation;
+        if (is_below || is_sent || state->generations[i].rows == 0)
             continue;
 
         /* The cursor's key belongs to its generation, so a new generation starts without one. */
@@ -570,7 +581,9 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
 
     *ret_more = seen == CHANNELS_PER_ITERATOR;
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : source_fault(source, done, "channels", why);
+    if (err == OK && done != OK)
+        return source_fault(source, done, "channels", why);
+    return err;
 }
 
 /* Continues with the channel in which the previous chunk ended. */
