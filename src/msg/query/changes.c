@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * msg_get_changes: finds the changes of a channel since a position (msg/changes.h). Two phases move the position
+/* msg_get_changes: finds the changes of a channel since a position (msg/changes.h). Two phases move the position
  * forward.
  *
  * 1. Deletes and edits. They normally come from the delete log. If records after the position were already removed,
- * they come from a scan of the deleted ranges, which are permanent, and of the index of edited messages. The records of
- * a forgotten channel cannot be found by name; but either the channel is gone, or all its earlier seqs are in the
- * deleted range that starts at 1. An edited message is sent only for its last edit. So an answer that ends midway
- * depends on entries after its position, and records that in seen_index.
+ * they come from a scan of the deleted ranges, which are permanent, and of the index of edited messages. The records
+ * of a forgotten channel cannot be found by name. But such a channel is either gone, or all its earlier seqs are in
+ * the deleted range that starts at 1. An edited message is sent only for its last edit. So an answer that ends
+ * midway depends on entries after its position, and records that in seen_index.
  *
  * 2. New messages. They are read as a page (page.c).
  *
- * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a channel
- * has not changed.
- */
+ * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
+ * channel has not changed. */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
@@ -31,6 +29,7 @@ struct range_list {
     uint32_t count, capacity;
 };
 
+/* The state of one query, which answers its readers one after the other. */
 struct changes_lookup {
     const struct msg_changes_query *query;
     struct msg *msg;
@@ -39,6 +38,7 @@ struct changes_lookup {
     bool has_state;
     struct slot_state state; /* read when it is first needed */
     uint64_t through_index, bytes, max_bytes;
+
     /* The current reader: */
     struct msg_change *change;
     struct msg_position at;
@@ -68,6 +68,7 @@ static void range_list_merge(struct range_list *list)
 {
     if (list->count < 2)
         return;
+
     qsort(list->items, list->count, sizeof(*list->items), compare_starts);
     struct range *last = list->items;
     for (uint32_t i = 1; i < list->count; i++)
@@ -84,6 +85,7 @@ static struct range_list range_list_without(const struct range_list *list, const
 {
     struct range_list ret = {0};
     for (uint32_t i = 0, k = 0; i < list->count; i++) {
+        /* `left` is the part of this range that is still to be compared with `others`. */
         struct range left = list->items[i];
         for (; k < others->count && others->items[k].start <= left.end; k++) {
             if (others->items[k].start > left.start)
@@ -92,12 +94,14 @@ static struct range_list range_list_without(const struct range_list *list, const
             if (others->items[k].end > left.end)
                 break; /* others->items[k] may also overlap the next range */
         }
+
         if (left.start <= left.end)
             range_list_add(&ret, arena, left);
     }
     return ret;
 }
 
+/* Tells the reader to drop the seqs from start to end. Does nothing if the range is empty. */
 static void drop(struct changes_lookup *lookup, uint64_t start, uint64_t end)
 {
     if (start > end)
@@ -128,6 +132,7 @@ static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, u
         enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
+
         if (err == OK && message_id_log_index(message.message_id) > index) {
             high = message.seq - 1;
         } else {
@@ -139,6 +144,7 @@ static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, u
     return OK;
 }
 
+/* Sets the seq of a position that has only a log index (msg_reader.is_by_index). */
 static enum err find_seq(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
@@ -152,6 +158,7 @@ static enum err find_seq(struct changes_lookup *lookup, struct why *why)
     return err;
 }
 
+/* Sets *ret if the channel has certainly not changed since the reader's position. Needs only the channel row. */
 static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -159,6 +166,8 @@ static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct wh
     *ret = false;
     if (!view->exists || view->row.log_index > at->index || view->row.last_seq > at->seq || at->seq == MSG_SEQ_MAX)
         return OK;
+
+    /* A send does not write the channel row, so look for a message after the reader's last one. */
     struct row_message row;
     enum err err =
         store_get_message(view->store, view->snapshot, view->slot, view->channel, at->seq + 1, &view->scratch, &row);
@@ -168,6 +177,7 @@ static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct wh
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
 
+/* Reads lookup->state, unless an earlier call has done that. */
 static enum err need_state(struct changes_lookup *lookup, struct why *why)
 {
     const struct view *view = &lookup->view;
@@ -186,11 +196,13 @@ static enum err drop_all(struct changes_lookup *lookup, struct why *why)
     enum err err = need_state(lookup, why);
     if (err != OK || lookup->state.forgotten <= at->index)
         return err;
+
     struct msg reader = {.store = view->store, .snapshot = view->snapshot};
     /* The last seq of the forgotten channel. at->seq is not enough: a client can also hold later messages, which it has
      * sent itself. */
     uint64_t base = 0;
     err = forget_seq_base(&reader, view->slot, view->channel, lookup->state.name_key, 0, &base, why);
+
     drop(lookup, 1, MAX(base, at->seq));
     at->seq = 0;
     return err;
@@ -207,16 +219,21 @@ static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t 
     struct row_message row;
     if (seq > lookup->at.seq && !lookup->query->newest)
         return OK;
+
+    /* The message may be gone. If its delete can be after through_index, no record of this answer reports it. */
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)
         drop(lookup, seq, seq);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
+
+    /* A later edit up to through_index has its own record, and the message is sent for that one. */
     bool is_sent_later = row.edit.log_index != index && row.edit.log_index <= lookup->through_index;
     lookup->bytes += is_sent_later ? message_bytes(&row) / SKIPPED_SHARE : message_bytes(&row);
     if (is_sent_later)
         return OK;
+
     if (change->edited_count == lookup->edited_capacity)
         lookup->edited = arena_grow(lookup->arena, lookup->edited, change->edited_count, &lookup->edited_capacity,
                                     sizeof(*lookup->edited));
@@ -237,24 +254,33 @@ static enum err scan_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t 
     return is_due ? take_edit(lookup, seq, index) : OK;
 }
 
+/* Sends the deleted ranges and the edited messages of the channel in seq order, after scan_seq. This replaces the
+ * delete log for a reader that is behind its floor. Sets `more` if the answer is full before the scan ends. */
 static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
     uint64_t from = at->scan_seq + 1;
+
+    /* A delete during the scan may hit seqs that the scan has passed. So scan_index stays at the start of the scan,
+     * and the delete log supplies all later deletes. */
     if (at->scan_seq == 0)
         at->scan_index = view->applied.index;
+
     struct store_iter *iter = rows_iter_deleted(view_rows(view), from, MSG_SEQ_MAX, false);
     struct store_iter *edits = NULL;
     if (view->row.edited_count > 0)
         edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, MAX(from, view->first_seq),
                                  MSG_SEQ_MAX);
     bool has_deleted_range = store_iter_next(iter), has_edit = edits != NULL && store_iter_next(edits);
+
     enum err err = OK;
     while (err == OK && (has_deleted_range || has_edit)) {
+        /* An answer takes at least one item, so that the reader always makes progress. */
         lookup->change->more = at->scan_seq >= from && is_full(lookup);
         if (lookup->change->more)
             break;
+
         if (has_deleted_range && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits))) {
             const struct row_deleted *row = store_iter_deleted_row(iter);
             drop(lookup, MAX(row->start, from), row->end);
@@ -266,16 +292,20 @@ static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *w
             has_edit = store_iter_next(edits);
         }
     }
+
     if (!lookup->change->more) {
         at->index = at->scan_index;
         at->scan_seq = 0;
     }
+
     enum err of_deleted_ranges = store_iter_done(iter), of_edits = store_iter_done(edits);
     if (err == OK)
         err = of_deleted_ranges != OK ? of_deleted_ranges : of_edits;
     return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from, why);
 }
 
+/* Adds a delete to the answer: as a record if the query wants records, otherwise only its ranges. *capacity is that
+ * of change->records. */
 static void take_record(struct changes_lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
 {
     struct msg_change *change = lookup->change;
@@ -285,6 +315,7 @@ static void take_record(struct changes_lookup *lookup, const struct row_delete_r
     lookup->bytes += row->ranges_count * sizeof(struct range);
     if (!is_kept)
         return;
+
     struct msg_delete_record *records = (struct msg_delete_record *)change->records;
     if (change->records_count == *capacity)
         records = arena_grow(lookup->arena, records, change->records_count, capacity, sizeof(*records));
@@ -294,33 +325,40 @@ static void take_record(struct changes_lookup *lookup, const struct row_delete_r
     lookup->bytes += ITEM_BYTES + row->channel.id.len + fields_len(delete_origin_fields(&record->origin));
 }
 
+/* Adds the deletes and edits that the delete log has between the reader's position and through_index. */
 static enum err read_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint32_t capacity = 0;
     if (lookup->at.index >= lookup->through_index)
         return OK;
+
     struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel,
                                                     lookup->at.index + 1, lookup->through_index);
     enum err err = OK;
     for (uint32_t seen = 0; err == OK && store_iter_next(iter); seen++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
+
+        /* An answer takes at least one record, so that the reader always makes progress. */
         lookup->change->more = seen == RECORDS_MAX || (seen > 0 && is_full(lookup)) ||
                                lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
         if (lookup->change->more)
             break;
+
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = take_edit(lookup, row->ranges[0].start, row->log_index);
         else if (!record_is_note(row))
             take_record(lookup, row, &capacity);
         lookup->at.index = row->log_index;
     }
+
     enum err done = store_iter_done(iter);
     if (err != OK)
         return why_set(why, err, "cannot read an edited message of slot %u", view->slot);
     return done == OK ? OK : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
 }
 
+/* Whether the channel may have had a delete or an edit since the reader's position. */
 static bool has_deletes(const struct changes_lookup *lookup)
 {
     const struct row_channel *row = &lookup->view.row;
@@ -333,11 +371,13 @@ static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
     struct view *view = &lookup->view;
     if (view->last_seq == 0)
         return drop_all(lookup, why);
+
     enum err err = has_deletes(lookup) ? need_state(lookup, why) : OK;
     if (err == OK && has_deletes(lookup) && lookup->state.floor.index > lookup->at.index)
         err = scan_deleted_ranges(lookup, why);
     if (err != OK || lookup->change->more || !has_deletes(lookup))
         return err;
+
     if (lookup->state.floor.index > lookup->at.index)
         lookup->change->more = true; /* the floor has passed scan_index during the scan: scan again */
     else if (lookup->state.forgotten > lookup->at.index)
@@ -345,15 +385,19 @@ static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
     return OK;
 }
 
+/* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has
+ * all of them up to through_index. */
 static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     if (has_deletes(lookup)) /* each delete and edit writes the channel row, so that row's log index is a bound */
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
+
     enum err err = drop_unrecorded(lookup, why);
     if (!lookup->change->more)
         at->scan_seq = 0;
     lookup->change->start = *at;
+
     if (err == OK && !lookup->change->more && has_deletes(lookup))
         err = read_records(lookup, why);
     if (!lookup->change->more)
@@ -371,9 +415,11 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
     struct msg_page page;
     if (at->seq >= to)
         return OK;
+
     change->more = lookup->bytes >= lookup->max_bytes;
     if (change->more)
         return OK;
+
     const struct msg_page_query query = {.from_seq = at->seq + 1,
                                          .to_seq = to,
                                          .limit = lookup->query->limit,
@@ -381,10 +427,12 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
     enum err err = view_get_page(&lookup->view, &query, lookup->arena, &page, why);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < page.deleted_count; i++)
         drop(lookup, page.deleted[i].start, page.deleted[i].end);
     for (uint32_t i = 0; i < page.messages_count; i++)
         lookup->bytes += message_bytes(&(struct row_message){.body = page.messages[i].body});
+
     change->messages = page.messages;
     change->messages_count = page.messages_count;
     change->more = page.more;
@@ -399,6 +447,8 @@ static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
     uint64_t limit = lookup->query->limit, seq = 0;
     if (view->last_seq - view->row.deleted_count <= limit || lookup->at.seq + limit >= view->last_seq)
         return OK;
+
+    /* Find the newest of the messages that are left out. */
     enum err err = view_find_newest(view, limit + 1, &seq, why);
     if (err == OK && seq > lookup->at.seq) {
         lookup->change->gap = (struct range){MAX(lookup->at.seq + 1, view->first_seq), seq};
@@ -407,6 +457,7 @@ static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
     return err;
 }
 
+/* Phase 2: adds the messages after the reader's position that were stored up to through_index. */
 static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -428,6 +479,7 @@ static void drop_edits_of_messages(struct changes_lookup *lookup)
     uint32_t kept = 0;
     if (change->messages_count == 0)
         return;
+
     struct range sent = {change->messages[0].seq, change->messages[change->messages_count - 1].seq};
     for (uint32_t i = 0; i < change->edited_count; i++)
         if (lookup->edited[i].seq < sent.start || lookup->edited[i].seq > sent.end)
@@ -435,7 +487,7 @@ static void drop_edits_of_messages(struct changes_lookup *lookup)
     change->edited_count = kept;
 }
 
-/* Clears the fields that say nothing any more, so that the position is short. */
+/* Clears the fields of a position that have no effect, so that its encoded form is short. */
 static void tidy(struct msg_position *position)
 {
     if (position->scan_seq == 0)
@@ -444,27 +496,34 @@ static void tidy(struct msg_position *position)
         position->seen_index = 0;
 }
 
+/* Completes the answer for one reader: its ranges, its positions and the count of unread messages. */
 static enum err finish(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = lookup->change;
     struct msg_position *at = &lookup->at;
+
+    /* `deleted` must be ascending, and must not repeat the ranges of `records`. */
     range_list_merge(&lookup->deleted);
     range_list_merge(&lookup->recorded);
     if (lookup->recorded.count > 0)
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->recorded, lookup->arena);
+
     tidy(&change->start);
     tidy(at);
     drop_edits_of_messages(lookup);
     change->next = *at;
+
     change->is_changed = reader->position.history != at->history || change->more || lookup->deleted.count > 0 ||
                          change->records_count > 0 || change->edited_count > 0 || at->seq > change->start.seq;
     if (!change->is_changed)
         return OK;
+
     lookup->bytes += ITEM_BYTES;
     change->deleted = lookup->deleted.items;
     change->deleted_count = lookup->deleted.count;
     change->first_seq = lookup->view.first_seq;
     change->last_seq = lookup->view.last_seq;
+
     /* To bound the work of a query, each deleted range that the count reads counts as one byte of the answer. */
     return view_count_above(&lookup->view, reader->read_seq, &change->unread, &change->unread_is_lower_bound,
                             &lookup->bytes, why);
@@ -475,6 +534,7 @@ static enum err read_changes(struct changes_lookup *lookup, const struct msg_rea
     enum err err = view_load_bounds(&lookup->view, why);
     if (err == OK && reader->is_by_index && reader->position.history != 0)
         err = find_seq(lookup, why);
+
     if (err == OK)
         err = read_deletes(lookup, why);
     if (err == OK && !lookup->change->more)
@@ -494,15 +554,22 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         *ret = (struct msg_change){.err = ERR_UNKNOWN_HISTORY};
         return OK;
     }
+
     *ret = (struct msg_change){.start = *given, .next = *given};
     lookup->change = ret;
     lookup->deleted = lookup->recorded = (struct range_list){0};
     lookup->edited = NULL;
     lookup->edited_capacity = 0;
+
+    /* A reader without a position holds nothing. It needs no earlier delete, and so starts at through_index. */
     lookup->at = given->history != 0 ? *given : (struct msg_position){history, .index = lookup->through_index};
+
+    /* A replica that is behind the reader sends nothing: it may still have a message that the reader has dropped. */
     ret->is_behind = msg_position_min_index(given) > view->applied.index;
     if (ret->is_behind)
         return OK;
+
+    /* If the channel has not changed, only the log index of the position advances. */
     bool is_same = false;
     enum err err = view_move(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
@@ -514,6 +581,7 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         ret->start = ret->next;
         return OK;
     }
+
     return err == OK ? read_changes(lookup, reader, why) : err;
 }
 
@@ -523,6 +591,7 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     assert(query->readers_count > 0 && query->limit > 0);
     if (query->history == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+
     struct changes_lookup lookup = {.query = query,
                                     .msg = msg,
                                     .arena = arena,
@@ -530,13 +599,16 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     enum err err = view_open_slot(msg, query->slot, &lookup.view, why);
     if (err != OK)
         return err;
+
     uint64_t applied_index = lookup.view.applied.index;
     lookup.through_index = query->through_index == 0 ? applied_index : MIN(query->through_index, applied_index);
+
     struct msg_change *items = arena_alloc(arena, query->readers_count * sizeof(*items));
     uint32_t count = 0;
     for (; err == OK && count < query->readers_count && lookup.bytes < lookup.max_bytes; count++)
         err = answer_reader(&lookup, &query->readers[count], &items[count], why);
     view_close(&lookup.view);
+
     if (err == OK)
         *ret = (struct msg_changes){items, count, lookup.bytes, applied_index};
     return err;

@@ -2,6 +2,7 @@
 /* Queries about one channel, the channels of a slot, and a slot as a whole. */
 #include "msg/query/view.h"
 
+/* Fills *ret from a view whose bounds are loaded. */
 static enum err describe(const struct view *view, struct arena *arena, struct msg_channel *ret, struct why *why)
 {
     struct holds holds;
@@ -18,6 +19,7 @@ enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *
     enum err err = view_open(msg, channel, &view, why);
     if (err != OK)
         return err;
+
     err = describe(&view, arena, ret, why);
     view_close(&view);
     return err;
@@ -30,6 +32,7 @@ enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct
     enum err err = view_open_row(msg, channel, &view, why);
     if (err != OK)
         return err;
+
     err = view_load_readable(&view, why);
     if (err == OK)
         err = describe(&view, arena, ret, why);
@@ -51,6 +54,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
     bool more = false;
     struct holds holds;
     enum err err = view_read_holds(view, arena, &holds, why);
+
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, query->type, query->prefix, query->after);
     while (err == OK && !more && store_iter_next(iter)) {
@@ -58,6 +62,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
             more = true;
             break;
         }
+
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
         err = view_load_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
@@ -68,11 +73,13 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
             bytes += sizeof(*channels) + channels[count++].channel.id.len;
         }
     }
+
     enum err done = store_iter_done(iter);
     if (err != OK)
         return err;
     if (done != OK)
         return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+
     *ret = (struct msg_channels){.channels = channels, .count = count, .more = more};
     return OK;
 }
@@ -83,11 +90,13 @@ enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *que
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
     store_value_init(&view.scratch);
+
     enum err err = store_get_applied(view.store, view.snapshot, view.slot, &view.applied);
     if (err != OK)
         why_set(why, err, "cannot read the applied index of slot %u", view.slot);
     else
         err = collect_channels(&view, query, arena, ret, why);
+
     view_close(&view);
     return err;
 }
@@ -105,9 +114,11 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
     store_snapshot_free(msg->store, snapshot);
     if (err != OK)
         return err;
+
     uint64_t dedup_rows = 0;
     for (uint32_t i = 0; i < row.generations_count; i++)
         dedup_rows += row.generations[i].rows;
+
     *ret = (struct msg_slot_state){
         .slot = slot,
         .applied_index = applied.index,

@@ -30,6 +30,7 @@ static void set_bounds(struct view *view, struct found_message last)
     const struct row_channel *row = &view->row;
     if (last.seq <= row->last_seq)
         last = (struct found_message){row->last_seq, 0, row->last_timestamp_ms, row->totals_at_last};
+
     view->last_seq = last.seq;
     view->last_timestamp_ms = last.timestamp_ms;
     view->totals = last.totals;
@@ -46,6 +47,7 @@ enum err view_load_row(struct view *view, struct channel channel, const struct r
 
 enum err view_load_readable(struct view *view, struct why *why)
 {
+    /* A binary search for the highest seq from which a backward search finds no damaged row. */
     uint64_t readable = 0, damaged = MSG_SEQ_MAX;
     struct found_message last = {0};
     while (damaged - readable > 1) {
@@ -59,10 +61,12 @@ enum err view_load_readable(struct view *view, struct why *why)
         }
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
+
         readable = middle;
         if (err == OK)
             last = (struct found_message){seq, row.message_id, row.timestamp_ms, row.totals};
     }
+
     set_bounds(view, last);
     return OK;
 }
@@ -74,11 +78,13 @@ enum err view_move(struct view *view, struct channel channel, struct why *why)
     view->row = (struct row_channel){0};
     view->first_seq = view->last_seq = view->last_timestamp_ms = 0;
     view->totals = (struct totals){0};
+
     enum err err = store_get_channel(view->store, view->snapshot, view->slot, channel, &view->value, &view->row);
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
         return view_fault(view, err, "the channel row", 0, why);
+
     view->exists = true;
     return OK;
 }
@@ -89,6 +95,7 @@ bool view_move_cached(struct view *view, struct msg *msg, struct channel channel
     struct found_message last;
     if (!head_copy(msg, view->slot, channel, version, &view->value.raw, &view->row, &last))
         return false;
+
     view->channel = channel;
     view->exists = true;
     set_bounds(view, last);
@@ -99,6 +106,7 @@ enum err view_load_bounds(struct view *view, struct why *why)
 {
     if (!view->exists)
         return OK;
+
     struct found_message last = {0};
     enum err err = rows_find_newest(view_rows(view), &view->scratch, &last);
     if (err != OK && err != ERR_NOT_FOUND)
@@ -124,6 +132,7 @@ enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
     store_value_init(&ret->scratch);
+
     enum err err = store_get_applied(ret->store, ret->snapshot, slot, &ret->applied);
     if (err == OK)
         return OK;
@@ -156,6 +165,7 @@ enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_foun
     struct row_deleted deleted_range = {.start = known.start, .end = known.end};
     bool is_known = known.start != 0 && seq >= known.start && seq <= known.end;
     enum err err = is_known ? OK : rows_find_deleted_range(view_rows(view), seq, &deleted_range);
+
     *ret_found = err == OK;
     if (err == OK)
         *ret = (struct range){deleted_range.start, deleted_range.end};
@@ -179,6 +189,8 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     range.start = MAX(range.start, view->first_seq);
     if (view->first_seq == 0 || range.start > range.end)
         return OK;
+
+    /* Read the deleted ranges on the side with fewer seqs. */
     uint64_t inside = range.end - range.start + 1, outside = view->last_seq - view->first_seq + 1 - inside;
     enum err err;
     if (inside <= outside) {
@@ -187,8 +199,11 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
         err = add_deleted(view, (struct range){view->first_seq, range.start - 1}, &deleted, steps, why);
         if (err == OK)
             err = add_deleted(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
+
+        /* So far, `deleted` counts the seqs outside the range. Subtract that from all deleted seqs above first_seq. */
         deleted = view->row.deleted_count - view->row.first_deleted_end - deleted;
     }
+
     *ret = inside - deleted;
     return err;
 }
@@ -211,6 +226,9 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     *ret_is_lower_bound = false;
     if (is_cheap_to_count(view, range.start))
         return view_count(view, range, ret, steps, why);
+
+    /* Count up to the deleted range at which the limit is reached. At least one message lies between two deleted
+     * ranges, so a count that stops early is at least MSG_UNREAD_EXACT. */
     uint64_t deleted = 0, walked = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
     while (!*ret_is_lower_bound && store_iter_next(iter)) {
@@ -220,6 +238,7 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
         if (*ret_is_lower_bound)
             range.end = found.end;
     }
+
     *steps += walked;
     *ret = range.end - range.start + 1 - deleted;
     enum err err = store_iter_done(iter);
@@ -229,6 +248,7 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
 enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                           struct why *why)
 {
+    /* The timestamps of a channel never decrease, so a binary search works. */
     uint64_t low = MAX(from, view->first_seq), high = to, found = 0;
     while (low <= high && high != 0) {
         uint64_t middle = low + (high - low) / 2;
@@ -236,6 +256,8 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
         enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
+
+        /* The channel row has the longest deleted range, so the search can jump over it without a read. */
         struct range longest = view->row.longest_deleted;
         uint64_t next = (middle >= longest.start && middle <= longest.end ? longest.end : middle) + 1;
         if (err == ERR_NOT_FOUND || message.seq < low) {
@@ -247,12 +269,14 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
             high = message.seq - 1;
         }
     }
+
     *ret_seq = found;
     return OK;
 }
 
 enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why)
 {
+    /* Walk down over the deleted ranges. All seqs between two of them are messages, so no message is read. */
     uint64_t high = view->last_seq, left = number;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, true);
     while (store_iter_next(iter)) {
@@ -263,6 +287,7 @@ enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq,
         left -= visible;
         high = deleted_range->start - 1;
     }
+
     enum err err = store_iter_done(iter);
     *ret_seq = high - left + 1;
     return err == OK ? OK : view_fault(view, err, "deleted ranges", high, why);
@@ -295,6 +320,7 @@ void view_channel(const struct view *view, const struct holds *holds, struct are
         .applied_index = view->applied.index,
     };
     retention_decode(view->row.retention, ret);
+
     uint32_t count = skipped_count(view->row.skipped);
     ret->skipped_count = MIN(count, DELETE_RANGES_MAX);
     struct range *skipped = arena_alloc(arena, ret->skipped_count * sizeof(*skipped));

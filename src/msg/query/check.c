@@ -26,6 +26,7 @@
 
 enum { CHECK_USERS = 1024 };
 
+/* The state of the check of one slot. */
 struct row_check {
     struct store *store;             /* borrowed */
     struct store_snapshot *snapshot; /* borrowed */
@@ -63,17 +64,20 @@ struct channel_check_walk {
     bool has_reached_row; /* the walk has reached last_seq of the channel row */
 };
 
+/* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. */
 static void PRINTF_LIKE(3, 4)
     report_inconsistency(struct row_check *check, struct channel channel, const char *format, ...)
 {
     check->ret->is_consistent = false;
     if (check->ret->inconsistency[0] != '\0')
         return;
+
     va_list args;
     va_start(args, format);
     char text[96];
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
+
     int id_len = (int)(MIN(channel.id.len, 64));
     snprintf(check->ret->inconsistency, sizeof(check->ret->inconsistency), "slot %u channel %u/'%.*s': %s", check->slot,
              channel.type, id_len, id_len == 0 ? "" : (const char *)channel.id.data, text);
@@ -90,6 +94,7 @@ static enum err count_bytes(struct row_check *check, size_t len, struct why *why
     check->bytes += len + ROW_OVERHEAD_BYTES;
     if (check->on_progress == NULL || check->bytes - check->reported_bytes < PROGRESS_BYTES)
         return OK;
+
     check->reported_bytes = check->bytes;
     return check->on_progress(check->bytes, check->arg)
                ? OK
@@ -123,12 +128,16 @@ static void load_deleted_range(struct channel_check_walk *walk)
         walk->deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
 }
 
+/* Begins the check of a channel, at seq 1. After success, call end_walk. */
 static enum err begin_walk(struct row_check *check, struct channel_check_walk *walk, struct channel channel,
                            struct why *why)
 {
     *walk = (struct channel_check_walk){.next_seq = 1};
+
+    /* The caller's id points into an iterator, which moves on during the walk. */
     memcpy(walk->id, channel.id.data, channel.id.len);
     walk->channel = (struct channel){channel.type, bytes_of(walk->id, channel.id.len)};
+
     enum err err =
         store_get_channel(check->store, check->snapshot, check->slot, walk->channel, &check->value, &walk->row);
     if (err == ERR_NOT_FOUND) {
@@ -138,10 +147,12 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
         return fault(check, err, "channels", why);
     }
     walk->exists = err == OK;
+
     uint64_t skipped = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped > walk->row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped);
     walk->row.retention = walk->row.skipped = BYTES_NONE; /* they point into check->value, which is reused */
+
     walk->deleted_ranges =
         store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX, false);
     load_deleted_range(walk);
@@ -149,6 +160,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     return OK;
 }
 
+/* Checks the current deleted range against the seqs before it, and moves the walk past it. */
 static void walk_deleted_range(struct row_check *check, struct channel_check_walk *walk)
 {
     const struct row_deleted *deleted_range = &walk->deleted_range;
@@ -164,19 +176,23 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     }
     if (!totals_is_equal(deleted_range->before_start, walk->totals))
         report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
+
     row_channel_note_deleted_range(&walk->noted, deleted_range);
     walk->deleted_count += deleted_range->end - deleted_range->start + 1;
     walk->deleted_bytes += deleted_range->at_end.bytes - deleted_range->before_start.bytes;
     walk->totals = deleted_range->at_end;
     walk->next_seq = walk->previous_end = deleted_range->end;
     walk->next_seq++;
+
     check_row_totals(check, walk);
     load_deleted_range(walk);
 }
 
+/* Checks the edit of message `seq` against the index of edited messages and the channel row. */
 static void walk_edit(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
                       const struct row_edit *edit)
 {
+    /* The index is in seq order too, so its next row must be that of this message. */
     if (walk->edits == NULL)
         walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
     if (!store_iter_next(walk->edits) || store_iter_seq(walk->edits) != seq ||
@@ -185,6 +201,8 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
         report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
     if (edit->log_index > walk->row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
+
+    /* The running totals count a message as it was first stored, so take out what the edits have changed. */
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
     walk->deleted_bytes -= edit->excess.bytes;
@@ -192,9 +210,11 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     check->edited++;
 }
 
+/* Checks a message against the seqs before it, and moves the walk past it. hash: its row_message_hash. */
 static void walk_message(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
                          const struct row_message *row, struct hash128 hash)
 {
+    /* Each seq before this message must be an earlier message, or be in a deleted range. */
     while (walk->has_deleted_range && walk->deleted_range.start <= seq)
         walk_deleted_range(check, walk);
     if (seq < walk->next_seq) {
@@ -203,6 +223,7 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     }
     if (seq > walk->next_seq)
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
+
     if (row->edit.log_index != 0)
         walk_edit(check, walk, seq, &row->edit);
     walk->totals.bytes += row->body.payload.len;
@@ -211,20 +232,25 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
         report_inconsistency(check, walk->channel, "totals do not continue at %" PRIu64, seq);
         walk->totals = row->totals;
     }
+
     if (row->timestamp_ms < walk->last_timestamp_ms || row->message_id <= walk->last_message_id)
         report_inconsistency(check, walk->channel, "timestamp or id falls at %" PRIu64, seq);
     if (message_id_slot(row->message_id) != check->slot || message_id_log_index(row->message_id) > check->applied.index)
         report_inconsistency(check, walk->channel, "message %" PRIu64 " is above the applied index", seq);
+
     walk->last_timestamp_ms = row->timestamp_ms;
     walk->last_message_id = row->message_id;
     walk->next_seq = seq + 1;
     check_row_totals(check, walk);
 }
 
+/* Checks the remaining deleted ranges, and compares the channel row with what the walk has counted. Closes the
+ * iterators of the walk. */
 static enum err end_walk(struct row_check *check, struct channel_check_walk *walk, struct why *why)
 {
     while (walk->has_deleted_range)
         walk_deleted_range(check, walk);
+
     if (walk->exists && !walk->has_reached_row) {
         report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
                              walk->next_seq - 1, walk->row.last_seq);
@@ -233,16 +259,19 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
         report_inconsistency(check, walk->channel, "%" PRIu64 " seqs in deleted ranges, the channel row says %" PRIu64,
                              walk->deleted_count, walk->row.deleted_count);
     }
+
     struct range longest = walk->row.longest_deleted;
     if (walk->noted.first_deleted_end != walk->row.first_deleted_end ||
         walk->noted.longest_deleted.start != longest.start || walk->noted.longest_deleted.end != longest.end)
         report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
+
     if (walk->row.log_index > check->applied.index)
         report_inconsistency(check, walk->channel, "the channel row is above the applied index");
     if (walk->edited_count != walk->row.edited_count) {
         report_inconsistency(check, walk->channel, "%" PRIu64 " edited messages, the channel row says %" PRIu64,
                              walk->edited_count, walk->row.edited_count);
     }
+
     enum err err = store_iter_done(walk->deleted_ranges), of_edits = store_iter_done(walk->edits);
     walk->deleted_ranges = walk->edits = NULL;
     if (of_edits != OK)
@@ -250,18 +279,23 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     return err == OK ? OK : fault(check, err, "deleted ranges", why);
 }
 
+/* Checks that the index of users has a valid row for the sender of message `seq`. */
 static enum err check_user(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                            struct why *why)
 {
     if (from_uid.len == 0)
         return OK;
+
+    /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones. */
     uint64_t hash = hash64_of(from_uid, hash64_of(channel.id, channel.type));
     if (check->users[hash % CHECK_USERS] == hash)
         return OK;
+
     struct row_user_channel row = {0};
     enum err err = store_get_user_channel(check->store, check->snapshot, check->slot, from_uid, channel, &row);
     if (err != OK && err != ERR_NOT_FOUND)
         return fault(check, err, "users", why);
+
     if (err == ERR_NOT_FOUND || row.first_seq > seq)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
     else if (row.is_idle)
@@ -293,6 +327,7 @@ static enum err check_ttls(struct row_check *check, struct why *why)
     return err == OK ? OK : fault(check, err, "index of ttls", why);
 }
 
+/* Checks all messages of the slot, channel by channel, and adds them to the digest. */
 static enum err check_messages(struct row_check *check, struct why *why)
 {
     struct channel_check_walk walk = {0};
@@ -301,6 +336,8 @@ static enum err check_messages(struct row_check *check, struct why *why)
     struct store_iter *iter = store_iter_slot_messages(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
+
+        /* The rows of a channel are consecutive, so another channel ends the current walk. */
         if (!open || !channel_is_equal(channel, walk.channel)) {
             err = open ? end_walk(check, &walk, why) : OK;
             open = false;
@@ -311,17 +348,20 @@ static enum err check_messages(struct row_check *check, struct why *why)
             if (err != OK)
                 break;
         }
+
         const struct row_message *row = store_iter_message(iter);
         struct hash128 hash = row_message_hash(check->slot, walk.channel, store_iter_seq(iter), row);
         add_hash(check, hash);
         check->ret->messages++;
         walk_message(check, &walk, store_iter_seq(iter), row, hash);
+
         err = check_user(check, walk.channel, store_iter_seq(iter), row->body.from_uid, why);
         if (err == OK && row->body.expire_s != 0)
             err = check_ttl(check, walk.channel, store_iter_seq(iter), row, why);
         if (err == OK)
             err = count_bytes(check, row->body.payload.len, why);
     }
+
     if (open) {
         enum err ended = end_walk(check, &walk, why);
         err = err == OK ? ended : err;
@@ -341,6 +381,7 @@ static enum err check_empty_channel(struct row_check *check, struct channel chan
         return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)
         return fault(check, err, "messages", why);
+
     struct channel_check_walk walk;
     err = begin_walk(check, &walk, channel, why);
     return err == OK ? end_walk(check, &walk, why) : err;
@@ -359,6 +400,7 @@ static enum err check_channels(struct row_check *check, struct why *why)
         if (err == OK)
             err = count_bytes(check, 0, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : fault(check, done, "channels", why);
 }
@@ -372,6 +414,7 @@ static enum err check_has_channel(struct row_check *check, struct channel channe
     return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "channels", why);
 }
 
+/* Adds all deleted ranges to the digest, and checks that each has a channel row. The walks have checked the rest. */
 static enum err check_deleted_ranges(struct row_check *check, struct why *why)
 {
     enum err err = OK;
@@ -379,6 +422,8 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
+
+        /* A pseudonym stands for a forgotten channel, which has a deleted range but no channel row. */
         if (!channel_is_pseudonym(channel)) {
             check->ret->deleted_ranges++;
             err = check_has_channel(check, channel, why);
@@ -386,6 +431,7 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
         if (err == OK)
             err = count_bytes(check, 0, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : fault(check, done, "deleted ranges", why);
 }
@@ -401,6 +447,7 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
         count++;
         err = count_bytes(check, 0, why);
     }
+
     enum err done = store_iter_done(iter);
     if (err == OK && done == OK && count != rows)
         report_inconsistency(check, (struct channel){0}, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
@@ -408,6 +455,7 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
     return err != OK || done == OK ? err : fault(check, done, name, why);
 }
 
+/* Adds the delete records to the digest, and checks them against the floor and the applied index. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
     uint64_t kept_count = 0;
@@ -419,16 +467,19 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
         check->ret->delete_records++;
         kept_count += record->log_index <= state->floor.index;
         check->delete_blocks += store_count_delete_blocks(record);
+
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
         err = count_bytes(check, record->ranges_count * sizeof(*record->ranges), why);
     }
+
     enum err done = store_iter_done(iter);
     if (err == OK && done == OK && kept_count != state->floor.kept_count)
         report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records below the floor", kept_count);
     return err != OK || done == OK ? err : fault(check, done, "delete log", why);
 }
 
+/* Adds the dedup rows to the digest. found[i] gets the count and the hash of the rows in state->generations[i]. */
 static enum err sum_dedup(struct row_check *check, const struct slot_state *state,
                           struct generation found[MSG_GENERATIONS_MAX], struct why *why)
 {
@@ -442,6 +493,7 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
         struct hash128 hash = row_dedup_hash(check->slot, generation, channel, id, row);
         add_hash(check, hash);
         check->ret->dedup_rows++;
+
         uint32_t i = 0;
         while (i < state->generations_count && state->generations[i].id != generation)
             i++;
@@ -449,20 +501,24 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
             report_inconsistency(check, channel, "a dedup row of the dead generation %" PRIu64, generation);
             continue;
         }
+
         found[i].rows++;
         found[i].digest = hash128_add(found[i].digest, hash);
         err = count_bytes(check, sizeof(id), why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : fault(check, done, "dedup rows", why);
 }
 
+/* Checks that each dedup generation has exactly the rows that the slot's state says. */
 static enum err check_dedup(struct row_check *check, const struct slot_state *state, struct why *why)
 {
     struct generation found[MSG_GENERATIONS_MAX] = {0};
     enum err err = sum_dedup(check, state, found, why);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < state->generations_count; i++) {
         if (found[i].rows != state->generations[i].rows ||
             !hash128_is_equal(found[i].digest, state->generations[i].digest)) {
@@ -480,6 +536,7 @@ static bool count_job_entry(void *count, const struct job_entry *entry)
     return true;
 }
 
+/* Adds the jobs to the digest, and checks that their indexes have the right number of rows. */
 static enum err check_jobs(struct row_check *check, struct why *why)
 {
     uint64_t expected = 0, entries = 0;
@@ -493,6 +550,8 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     enum err done = store_iter_done(iter);
     if (err != OK)
         return err;
+
+    /* The digest does not cover the indexes, so count their rows. */
     for (enum job_index index = JOB_INDEX_BLOCKING; done == OK && index <= JOB_INDEX_LAST; index++)
         done =
             store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry, &entries);
@@ -533,17 +592,22 @@ static enum err check_users(struct row_check *check, struct why *why)
             report_inconsistency(check, channel, "a row of a user is above the applied index");
         err = count_bytes(check, from_uid.len, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : fault(check, done, "users", why);
 }
 
+/* Reads the slot's state into *ret_state, and adds the replicated slot values to the digest. */
 static enum err check_values(struct row_check *check, struct slot_state *ret_state, struct why *why)
 {
     enum err err = slot_read_state(check->store, check->snapshot, check->slot, ret_state, why);
     for (size_t i = 0; err == OK && i < ARRAY_LEN(store_replicated_keys); i++) {
         enum store_slot_key key = store_replicated_keys[i];
+
+        /* STORE_SLOT_STATE is not part of the digest. check_counts and check_dedup compare it with the rows. */
         if (key == STORE_SLOT_STATE)
             continue;
+
         struct bytes bytes;
         err = store_get_slot_value(check->store, check->snapshot, check->slot, key, &check->value, &bytes);
         if (err == OK)
@@ -574,9 +638,11 @@ static enum err run_check(struct row_check *check, struct why *why)
     enum err err = store_get_applied(check->store, check->snapshot, check->slot, &check->applied);
     if (err != OK)
         return fault(check, err, "applied index", why);
+
     check->ret->applied_index = check->applied.index;
     check->ret->stored = check->applied.digest;
     check->ret->is_consistent = true;
+
     err = check_values(check, &state, why);
     if (err == OK)
         err = check_messages(check, why);
@@ -586,6 +652,8 @@ static enum err run_check(struct row_check *check, struct why *why)
         err = check_deleted_ranges(check, why);
     if (err == OK)
         err = check_delete_log(check, &state, why);
+
+    /* The digest does not cover indexes. Compare their sizes with the rows that were counted above. */
     if (err == OK)
         err = check_index(check, store_iter_delete_index(check->store, check->snapshot, check->slot),
                           check->ret->delete_records, "index of the delete log", why);
@@ -595,6 +663,7 @@ static enum err run_check(struct row_check *check, struct why *why)
     if (err == OK)
         err = check_index(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
                           check->delete_blocks, "index of deleted seqs", why);
+
     if (err == OK)
         err = check_dedup(check, &state, why);
     if (err == OK)
@@ -605,6 +674,7 @@ static enum err run_check(struct row_check *check, struct why *why)
         err = check_users(check, why);
     if (err == OK)
         err = check_ttls(check, why);
+
     if (err == OK)
         check_counts(check, &state);
     return err;
@@ -626,10 +696,12 @@ enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapsh
                               .ret = &result,
                               .on_progress = on_progress,
                               .arg = arg};
+
     store_value_init(&check.value);
     enum err err = run_check(&check, why);
     store_value_done(&check.value);
     store_snapshot_free(msg->store, own);
+
     if (err == OK || err == ERR_CORRUPT)
         *ret = result;
     return err;

@@ -17,6 +17,7 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
     *ret_ms = is_unknown ? MSG_LAG_UNKNOWN_MS : 0;
     if (is_unknown || progress->confirmed == UINT64_MAX) /* no index follows UINT64_MAX */
         return OK;
+
     struct store_iter *iter =
         store_iter_delete_log(msg->store, snapshot, slot, NULL, progress->confirmed + 1, UINT64_MAX);
     for (uint32_t seen = 0; *ret_ms == 0 && store_iter_next(iter);) {
@@ -42,9 +43,11 @@ enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_que
     enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
     if (err == OK)
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
+
     for (uint32_t i = 0; err == OK && i < query->count; i++)
         err = find_pending(msg, snapshot, slot, state.floor.index, &query->progress[i], &since_ms[i]);
     store_snapshot_free(msg->store, snapshot);
+
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
     *ret = (struct msg_lags){since_ms, query->count, applied.index};

@@ -23,6 +23,7 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
         .origin = row->origin,
         .trace = row->trace,
     };
+
     ret->trace.token_prefix = arena_copy(arena, row->trace.token_prefix);
     ret->trace.foreign_consumers = arena_copy(arena, row->trace.foreign_consumers);
     fields_keep(arena, delete_origin_fields(&ret->origin));
@@ -41,6 +42,7 @@ static bool is_wanted(const struct msg_deletes_query *query, const struct row_de
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }
 
+/* Fills *ret with the next records that match the query. Does not set its floor and its applied index. */
 static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, struct floor floor,
                                 const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
                                 struct why *why)
@@ -50,6 +52,7 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     struct msg_delete_record *records = NULL;
     uint64_t bytes = 0;
     bool more = false;
+
     uint64_t before = 0; /* log index of the previous record that the iterator returned */
     uint64_t after = floor_skip_removed(floor, query->since_index);
     struct store_iter *iter = after == UINT64_MAX ? NULL
@@ -58,9 +61,12 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         bool wanted = is_wanted(query, row);
+
+        /* Records that do not match count too, so that a narrow filter cannot make one query read the whole log. */
         more = seen++ == SEEN_MAX || bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
         if (more)
             break;
+
         if (wanted && count == capacity)
             records = arena_grow(arena, records, count, &capacity, sizeof(*records));
         if (wanted) {
@@ -69,9 +75,11 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
         }
         before = row->log_index;
     }
+
     enum err err = store_iter_done(iter);
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", query->slot);
+
     ret->records = records;
     ret->count = count;
     ret->more = more;
@@ -86,6 +94,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     struct row_applied applied;
     struct slot_state state;
     struct msg_deletes found = {0};
+
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err != OK)
         why_set(why, err, "cannot read the applied index of slot %u", query->slot);
@@ -94,6 +103,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     if (err == OK)
         err = collect_records(msg, snapshot, state.floor, query, arena, &found, why);
     store_snapshot_free(msg->store, snapshot);
+
     if (err == OK) {
         found.floor = query->only_requested ? state.floor.requested : state.floor.index;
         found.applied_index = applied.index;
@@ -122,6 +132,7 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
         sum.messages += row->deleted_count;
         sum.count++;
     }
+
     err = store_iter_done(iter);
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
@@ -129,16 +140,19 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
     return OK;
 }
 
+/* Reads the record at log_index into arena. Errors: as msg_get_delete */
 static enum err get_record(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
                            struct arena *arena, struct msg_delete_record *ret, struct why *why)
 {
     struct store_value value;
     store_value_init(&value);
     struct row_delete_record row;
+
     enum err err = store_get_delete_record(msg->store, snapshot, slot, log_index, &value, &row);
     if (err == OK) {
         delete_record_copy(arena, slot, &row, ret);
     } else if (err == ERR_NOT_FOUND) {
+        /* The record may have existed if its log index is not above the floor. */
         struct slot_state state;
         err = slot_read_state(msg->store, snapshot, slot, &state, why);
         if (err == OK && log_index <= state.floor.index)
@@ -148,6 +162,7 @@ static enum err get_record(struct msg *msg, const struct store_snapshot *snapsho
     } else {
         why_set(why, err, "cannot read the delete record %u-%" PRIu64, slot, log_index);
     }
+
     store_value_done(&value);
     return err;
 }
@@ -161,23 +176,30 @@ static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapsh
     struct msg_delete_record part = *record;
     enum err err = OK;
     ranges_init(&ranges);
+
+    /* Follow previous_index back to the first delete of the request. */
     for (;;) {
         for (uint32_t i = 0; i < part.ranges_count; i++)
             ranges_add(&ranges, part.ranges[i].start, part.ranges[i].end);
         uint64_t later = part.log_index;
         if (part.origin.previous_index == 0 || ranges.count > DELETE_RANGES_MAX)
             break;
+
+        /* An earlier part must have a lower log index. That also keeps a wrong link from causing an endless loop. */
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
         if (err == OK && (part.log_index >= later || !channel_is_equal(part.channel, record->channel)))
             err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " refers to an invalid earlier delete", record->slot,
                           later);
         if (err != OK)
             break;
+
         record->deleted_count += part.deleted_count;
         record->already_deleted += part.already_deleted;
     }
+
     if (err == OK && ranges.count > DELETE_RANGES_MAX)
         err = why_set(why, ERR_CONFLICT, "a delete has more ranges than a request can have");
+
     record->ranges = (const void *)arena_copy(arena, bytes_of(ranges.items, ranges.count * sizeof(*ranges.items))).data;
     record->ranges_count = (uint32_t)ranges.count;
     ranges_done(&ranges);

@@ -19,8 +19,11 @@
 
 #include "msg/query/view.h"
 
+/* EVENT_BYTES: what an event counts towards max_bytes, without its contents. GAPS_PER_ITEM: the ranges of unused
+ * channel numbers that one query may send for each of its max_items. */
 enum { EVENT_BYTES = 128, GAPS_PER_ITEM = 4 };
 
+/* The state of one query. `at` is the reader's progress after the events so far. */
 struct feed_walk {
     struct msg *msg;
     const struct feed_query *query;
@@ -46,6 +49,7 @@ static void add_event(struct feed_walk *walk, struct feed_event event)
     if (walk->count == walk->capacity)
         walk->events = arena_grow(walk->arena, walk->events, walk->count, &walk->capacity, sizeof(event));
     walk->events[walk->count++] = event;
+
     walk->bytes += EVENT_BYTES + event.channel.id.len + event.ranges_count * sizeof(struct range);
     if (event.message != NULL)
         walk->bytes += fields_len(message_fields(&event.message->body));
@@ -72,6 +76,7 @@ static bool may_match(struct feed_filter filter, struct channel channel)
     return feed_filter_matches(filter, channel);
 }
 
+/* Whether the batch already has a FEED_EDIT for this message. */
 static bool has_edit(const struct feed_walk *walk, uint64_t message_id)
 {
     for (uint32_t i = 0; i < walk->count; i++)
@@ -90,6 +95,7 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
     enum err err = view_move(view, keep_channel(walk, channel), why);
     if (err != OK)
         return err;
+
     err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err == ERR_NOT_FOUND) {
         add_event(walk, (struct feed_event){FEED_DELETE, view->channel, .ranges_count = 1,
@@ -98,8 +104,11 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
     }
     if (err != OK)
         return view_fault(view, err, "a message", seq, why);
+
+    /* Several records can be about the same message. Its current version is sent once. */
     if (has_edit(walk, row.message_id))
         return OK;
+
     struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
     message_copy(walk->arena, seq, &row, message);
     add_event(walk, (struct feed_event){FEED_EDIT, view->channel, view->row.number, .message = message});
@@ -112,6 +121,7 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
 {
     if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
         return OK;
+
     if (row->channel.id.len > 0 && delete_is_edit(&row->origin) && row->ranges_count > 0)
         return add_edit(walk, row->channel, row->ranges[0].start, why);
     if (row->channel.id.len > 0) {
@@ -131,6 +141,7 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
 
 /* ---- following the recent changes --------------------------------------------------------------- */
 
+/* The recent changes that one query will send. They are copied first, because recent_visit holds a lock. */
 struct taken {
     struct feed_walk *walk;
     struct recent_change *changes;
@@ -138,11 +149,13 @@ struct taken {
     uint64_t through; /* `changes` has all matching changes up to this log index */
 };
 
+/* Returns the id of the message at `offset` in a change. */
 static uint64_t id_in(const struct feed_walk *walk, const struct recent_change *change, uint32_t offset)
 {
     return message_id_of(walk->view.slot, change->index, change->position + offset);
 }
 
+/* Copies a change to `taken` if the reader needs it. A recent_visitor. */
 static bool take_change(void *arg, const struct recent_change *change)
 {
     struct taken *taken = arg;
@@ -151,10 +164,13 @@ static bool take_change(void *arg, const struct recent_change *change)
                    (change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id);
     if (is_done || !may_match(walk->query->filter, change->channel))
         return true;
+
+    /* The rest is left for the next query, so only the entries before this one are complete. */
     if (taken->count == walk->query->max_items) {
         taken->through = change->index - 1;
         return false;
     }
+
     if (taken->count == taken->capacity)
         taken->changes = arena_grow(walk->arena, taken->changes, taken->count, &taken->capacity, sizeof(*change));
     taken->changes[taken->count] = *change;
@@ -162,6 +178,7 @@ static bool take_change(void *arg, const struct recent_change *change)
     return true;
 }
 
+/* Adds the event for the delete record at log index `index`. */
 static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why *why)
 {
     struct view *view = &walk->view;
@@ -169,11 +186,13 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
     enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scratch, &row);
     if (err != OK && err != ERR_NOT_FOUND) /* a FORGET has no record unless it is the last one for its channel */
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+
     err = err == OK ? add_record(walk, &row, why) : OK;
     walk->at.index = index;
     return err;
 }
 
+/* Adds an event for each message of a change that the reader lacks, until the batch is full. */
 static enum err follow_messages(struct feed_walk *walk, const struct recent_change *change, struct why *why)
 {
     struct view *view = &walk->view;
@@ -183,6 +202,8 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
         if (id_in(walk, change, i) <= walk->at.sent_id)
             continue;
         walk->at.sent_id = id_in(walk, change, i);
+
+        /* A message that was deleted since has no row, and gets no event. */
         err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scratch,
                                 &row);
         if (err == OK) {
@@ -195,6 +216,7 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
     return err;
 }
 
+/* Turns the taken changes into events, and advances the reader's log index past the entries that are complete. */
 static enum err follow(struct feed_walk *walk, const struct taken *taken, struct why *why)
 {
     enum err err = OK;
@@ -203,6 +225,7 @@ static enum err follow(struct feed_walk *walk, const struct taken *taken, struct
         walk->at.index = change->index - 1;
         err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
+
     if (!is_full(walk))
         walk->at.index = taken->through;
     return err;
@@ -210,6 +233,7 @@ static enum err follow(struct feed_walk *walk, const struct taken *taken, struct
 
 /* ---- scanning ----------------------------------------------------------------------------------- */
 
+/* Moves the scan to the start of a phase. FEED_NO_SCAN ends the scan: the reader is then at its target. */
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->at.scan;
@@ -220,16 +244,20 @@ static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
         walk->at = (struct feed_progress){.index = scan->target};
 }
 
+/* The phase RECORDS: sends the next delete records up to the scan's target. */
 static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->at.scan;
     uint64_t after = MAX(scan->number, walk->at.index);
+
+    /* If the delete log does not reach back to the reader, this phase sends nothing, and CHANNELS sends the deletes. */
     scan->repairs = walk->state.floor.index > after;
     struct store_iter *iter =
         scan->repairs || after >= scan->target
             ? NULL
             : store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
+
     bool more = false;
     enum err err = OK;
     for (uint32_t seen = 1; err == OK && !more && iter != NULL && store_iter_next(iter); seen++) {
@@ -237,6 +265,7 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
         scan->number = store_iter_seq(iter);
         more = is_full(walk) || seen == walk->query->max_items;
     }
+
     if (!more)
         begin_phase(walk, FEED_CHANNELS);
     enum err done = store_iter_done(iter);
@@ -265,6 +294,7 @@ static enum err find_name(struct feed_walk *walk, struct why *why)
     while (walk->at.at.id.len == 0 && store_iter_next(iter))
         if (store_iter_channel_row(iter)->number == walk->at.scan.number)
             walk->at.at = keep_channel(walk, store_iter_channel(iter));
+
     if (walk->at.at.id.len == 0)
         begin_phase(walk, FEED_CHANNELS);
     return close_channels(walk, iter, why);
@@ -277,6 +307,7 @@ struct channel_batch {
     uint32_t count;
 };
 
+/* Lists the next channels of the scan, at most max_items. */
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
@@ -284,10 +315,13 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
+
+    /* The previous query may have stopped within a channel. That channel comes first. */
     if (at->at.id.len > 0 && at->scan.position.history != 0) {
         ret->readers[0] = (struct msg_reader){.channel = keep_channel(walk, at->at), .position = at->scan.position};
         ret->numbers[ret->count++] = at->scan.number;
     }
+
     struct store_iter *iter = open_channels(walk, query->filter, at->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
         ret->readers[ret->count] = (struct msg_reader){.channel = keep_channel(walk, store_iter_channel(iter)),
@@ -298,20 +332,25 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     return close_channels(walk, iter, why);
 }
 
+/* Adds the events for the changes of one channel, and moves the scan to that channel. */
 static void add_change(struct feed_walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
 {
+    /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
     if (walk->at.scan.repairs && change->deleted_count > 0)
         add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
                                             .ranges_count = change->deleted_count});
     for (uint32_t i = 0; walk->at.scan.repairs && i < change->edited_count; i++)
         add_event(walk, (struct feed_event){FEED_EDIT, channel, number, .message = &change->edited[i]});
+
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
+
     walk->at.at = channel;
     walk->at.scan.number = number;
     walk->at.scan.position = change->more ? change->next : (struct msg_position){0};
 }
 
+/* The phase CHANNELS: sends the changes of the next channels up to the scan's target. */
 static enum err scan_channels(struct feed_walk *walk, struct why *why)
 {
     const struct feed_query *query = walk->query;
@@ -322,11 +361,13 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
         err = list_batch(walk, &batch, why);
     if (err != OK)
         return err;
+
     if (batch.count == 0) {
         bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
+
     struct msg_changes_query asked = {.slot = query->slot,
                                       .history = query->history,
                                       .readers = batch.readers,
@@ -336,6 +377,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
                                       .through_index = scan->target};
     struct msg_changes changes;
     err = msg_get_changes(walk->msg, &asked, walk->arena, &changes, why);
+
+    /* The scan remembers the position in only one channel, so it must stop at the first one that is incomplete. */
     for (uint32_t i = 0; err == OK && i < changes.count; i++) {
         if (changes.items[i].err != OK || changes.items[i].is_behind)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
@@ -357,11 +400,13 @@ static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why
     while (store_iter_next(iter))
         if (store_iter_channel_row(iter)->number > walk->at.scan.number)
             buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
+
     buf_append(ret, &end, sizeof(end));
     qsort(ret->data, ret->len / sizeof(uint64_t), sizeof(uint64_t), compare_u64s);
     return close_channels(walk, iter, why);
 }
 
+/* The phase NUMBERS: sends the gaps between the numbers of the existing channels, as one FEED_FORGET. */
 static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->at.scan;
@@ -369,6 +414,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
     size_t all = list.len / sizeof(*numbers), taken = MIN(all, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+
     struct range *gaps = arena_alloc(walk->arena, taken * sizeof(*gaps));
     uint32_t count = 0;
     for (size_t i = 0; i < taken; i++) {
@@ -376,6 +422,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
             gaps[count++] = (struct range){scan->number + 1, numbers[i] - 1};
         scan->number = MAX(scan->number, numbers[i]);
     }
+
     if (count > 0)
         add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = count});
     if (taken == all)
@@ -389,13 +436,18 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
     struct taken taken = {.walk = walk, .through = walk->view.applied.index};
+
+    /* The recent changes name a delete only by its log index, so they serve only while the delete log has its
+     * record. */
     bool has_records = walk->state.floor.index <= walk->at.index;
     if (has_records &&
         recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, taken.through, take_change, &taken))
         return follow(walk, &taken, why);
+
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;
+
     walk->at.scan.target = walk->view.applied.index;
     begin_phase(walk, FEED_RECORDS);
     return scan_records(walk, why);
@@ -409,11 +461,13 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is ahead of slot %u", view->slot);
     if (walk->query->max_items == 0 || (walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN))
         return OK;
+
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &walk->state, why);
     if (err != OK)
         return err;
 
-    /* A newer replica may have left out a forgotten channel, which this one would not report as forgotten. */
+    /* A replica that has applied more may have left out a forgotten channel in an earlier step of the scan. This
+     * replica would not report that channel as forgotten, so the scan must start again. */
     if (scan->forgotten > view->applied.index)
         walk->at = (struct feed_progress){.index = walk->at.index};
     if (scan->phase != FEED_NO_SCAN)
@@ -441,9 +495,11 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;
+
     err = read_events(&walk, why);
     uint64_t applied_index = walk.view.applied.index;
     view_close(&walk.view);
+
     bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN;
     if (err == OK)
         *ret = (struct feed_batch){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};

@@ -17,6 +17,7 @@ static enum err find_row(struct view *view, uint64_t seq, struct row_message *re
 {
     if (seq == 0 || !view->exists)
         return ERR_SEQ_NOT_FOUND;
+
     bool is_deleted;
     enum err err = view_find_deleted_range(view, seq, &is_deleted, ret_deleted_range, why);
     if (err != OK)
@@ -25,6 +26,7 @@ static enum err find_row(struct view *view, uint64_t seq, struct row_message *re
         bool is_skipped = skipped_in(view->row.skipped, (struct range){seq, seq}) > 0;
         return is_skipped ? ERR_SEQ_NOT_FOUND : ERR_SEQ_DELETED;
     }
+
     err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, ret);
     return err == OK || err == ERR_NOT_FOUND ? err : view_fault(view, err, "a message", seq, why);
 }
@@ -49,6 +51,7 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     enum err err = view_open_row(msg, channel, &view, why);
     if (err != OK)
         return err;
+
     struct row_message row;
     struct range deleted_range = {0};
     uint64_t delete_index = 0;
@@ -58,6 +61,7 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
         if (err == OK)
             err = seq > view.last_seq ? ERR_SEQ_NOT_FOUND : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
     }
+
     if (err == OK) {
         message_copy(arena, seq, &row, ret);
     } else if (err == ERR_SEQ_DELETED) {
@@ -70,6 +74,7 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
                            : "seq %" PRIu64 " is above the last seq, %" PRIu64,
                 seq, view.last_seq);
     }
+
     if (ret_delete_index != NULL)
         *ret_delete_index = delete_index;
     if (ret_applied_index != NULL)
@@ -90,6 +95,7 @@ struct picker {
     uint64_t next_seq; /* 0 until the answer is full; then the seq at which the next answer starts */
 };
 
+/* Adds a message to the answer. If the answer is full, sets next_seq instead. */
 static void take(struct picker *picker, uint64_t seq, const struct row_message *row)
 {
     uint64_t bytes = message_bytes(row);
@@ -97,6 +103,7 @@ static void take(struct picker *picker, uint64_t seq, const struct row_message *
         picker->next_seq = seq;
         return;
     }
+
     if (picker->messages_count == picker->messages_capacity) {
         picker->messages = arena_grow(picker->arena, picker->messages, picker->messages_count,
                                       &picker->messages_capacity, sizeof(*picker->messages));
@@ -112,6 +119,7 @@ static void picker_fill(const struct picker *picker, struct msg_page *ret)
         deleted = arena_alloc(picker->arena, picker->deleted.count * sizeof(*deleted));
         memcpy(deleted, picker->deleted.items, picker->deleted.count * sizeof(*deleted));
     }
+
     *ret = (struct msg_page){
         .messages = picker->messages,
         .messages_count = picker->messages_count,
@@ -132,6 +140,8 @@ static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
     struct row_message row;
     if (seq == 0 || seq > view->last_seq)
         return OK;
+
+    /* The seqs ascend, so one pass over the deleted ranges serves all of them. */
     if (picker->deleted_ranges.iter == NULL)
         deleted_ranges_open(&picker->deleted_ranges, view_rows(view), (struct range){seq, view->last_seq});
     if (deleted_ranges_has(&picker->deleted_ranges, seq)) {
@@ -139,6 +149,7 @@ static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
             ranges_add(&picker->deleted, seq, seq);
         return OK;
     }
+
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return view_fault(view, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "a message", seq, why);
@@ -171,17 +182,21 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     enum err err = view_open(msg, query->channel, &view, why);
     if (err != OK)
         return err;
+
+    /* Sort a copy of the seqs, because pick needs them in ascending order. */
     uint32_t count = query->seqs_count;
     uint64_t *sorted = arena_alloc(arena, count * sizeof(*sorted));
     if (count != 0) {
         memcpy(sorted, query->seqs, count * sizeof(*sorted));
         qsort(sorted, count, sizeof(*sorted), compare_u64s);
     }
+
     struct picker picker;
     picker_init(&picker, &view, arena);
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++)
         if (sorted[i] >= query->number && (i == 0 || sorted[i] != sorted[i - 1]))
             err = pick(&picker, sorted[i], why);
+
     err = picker_end(&picker, err, ret, why);
     view_close(&view);
     return err;
@@ -198,6 +213,7 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
     struct slot_state state;
     struct hash128 id = row_dedup_id(view->channel, query->from_uid, query->names[0]);
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
+
     for (uint32_t i = 0; err == OK && i < state.generations_count && picker->next_seq == 0; i++) {
         struct row_dedup row;
         err =
@@ -225,12 +241,15 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
     struct bytes *names = arena_alloc(picker->arena, query->names_count * sizeof(*names));
     memcpy(names, query->names, query->names_count * sizeof(*names));
     qsort(names, query->names_count, sizeof(*names), compare_names);
+
+    /* Read one page of messages. It has its own arena, because only the matches are kept. */
     const struct msg_page_query newest = {
         .to_seq = query->number, .limit = MSG_SCAN_MAX, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
     struct msg_page page = {0};
     struct arena arena;
     arena_init(&arena);
     enum err err = view_get_page(view, &newest, &arena, &page, why);
+
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
         const struct msg_message *one = &page.messages[i];
         if (one->body.client_msg_no.len > 0 &&
@@ -240,6 +259,8 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
                      .message_id = one->message_id, .timestamp_ms = one->timestamp_ms, .body = one->body});
     }
     arena_done(&arena);
+
+    /* If the answer had room for all matches, the next query continues where the page has ended. */
     if (picker->next_seq == 0)
         picker->next_seq = page.next_seq;
     reverse_messages(picker->messages, picker->messages_count);
@@ -253,6 +274,7 @@ enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, 
     enum err err = view_open(msg, query->channel, &view, why);
     if (err != OK)
         return err;
+
     struct picker picker;
     picker_init(&picker, &view, arena);
     if (query->names_count != 0)

@@ -4,8 +4,10 @@
  * user rows of the slot. To spread this cost, one plan covers a large part of the slot's channels. */
 #include "msg/query/view.h"
 
+/* A plan examines a quarter of the slot's channels, but at least PLAN_CHANNELS_MIN. */
 enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 
+/* A selected channel without messages: a candidate for a FORGET command. */
 struct channel_to_forget {
     struct channel_to_forget *next;
     struct channel channel;
@@ -25,6 +27,7 @@ struct forget_planner {
     struct map *by_name;                     /* owned; name_key -> struct channel_to_forget */
 };
 
+/* Returns the key of a channel in by_name. It is valid until `space` changes. */
 static struct bytes name_key(struct channel channel, struct buf *space)
 {
     buf_clear(space);
@@ -33,6 +36,7 @@ static struct bytes name_key(struct channel channel, struct buf *space)
     return buf_bytes(space);
 }
 
+/* Adds a channel to the candidates if it is selected, is older than below_index, and has no messages. */
 static enum err consider(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
                          struct why *why)
 {
@@ -41,9 +45,12 @@ static enum err consider(struct forget_planner *planner, struct channel channel,
     if (row->deleted_count != row->last_seq || created >= query->below_index ||
         !selection_has_channel(&query->selection, channel))
         return OK;
+
+    /* A send does not write the channel row, so the channel may have messages that the row does not count. */
     enum err err = view_load_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
+
     struct buf key = BUF_INIT;
     struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
@@ -54,6 +61,7 @@ static enum err consider(struct forget_planner *planner, struct channel channel,
     return OK;
 }
 
+/* Finds the candidates among the next channels of the slot. */
 static enum err find_channels(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     const struct view *view = &planner->view;
@@ -62,6 +70,7 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(selection->channel_type), prefix,
                             planner->query->after);
+
     enum err err = OK;
     for (uint32_t read = 1; err == OK && !ret->more && store_iter_next(iter); read++) {
         struct channel channel = store_iter_channel(iter);
@@ -70,6 +79,7 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
         if (ret->more)
             ret->last = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
 }
@@ -90,6 +100,7 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
         return why_set(why, err, "cannot read the users of slot %u", view->slot);
     ret->more = listed.more;
     ret->last = listed.next;
+
     for (uint32_t i = 0; err == OK && i < listed.channels_count; i++) {
         struct channel channel = listed.channels[i].channel;
         struct row_channel row;
@@ -120,6 +131,7 @@ static bool is_selected(const struct selection *selection, struct bytes from_uid
     return false;
 }
 
+/* Collects the users of each candidate, in one pass over the index of users. */
 static enum err find_users(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
@@ -132,6 +144,8 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
         struct channel_to_forget *candidate = map_find(planner->by_name, name_key(store_iter_channel(iter), &key));
         if (candidate == NULL)
             continue;
+
+        /* A command can name FORGET_USERS_MAX users. One place is kept for the selected user. */
         if (candidate->selected.len == 0 && is_selected(&planner->query->selection, from_uid))
             candidate->selected = arena_copy(planner->arena, from_uid);
         else if (candidate->count < FORGET_USERS_MAX - 1)
@@ -139,6 +153,7 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
         else
             candidate->has_more = true;
     }
+
     buf_done(&key);
     enum err err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
@@ -153,12 +168,14 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
     ret->commands = commands;
     for (struct channel_to_forget *one = planner->first; one != NULL; one = one->next) {
+        /* With users in the selector, only their channels are forgotten. */
         if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
             continue;
         if (holds_covering(&planner->holds, one->channel) != NULL) {
             ret->has_held = true;
             continue;
         }
+
         if (one->selected.len > 0 && !one->has_more)
             append_user(planner->arena, one, one->selected);
         commands[ret->count++] = (struct command_forget){.channel = one->channel,
@@ -169,6 +186,7 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     }
 }
 
+/* Reads what a plan needs of the slot: the applied index, the number of channels, and the legal holds. */
 static enum err read_slot(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;
@@ -176,6 +194,7 @@ static enum err read_slot(struct forget_planner *planner, struct why *why)
     enum err err = store_get_applied(view->store, view->snapshot, view->slot, &view->applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", view->slot);
+
     err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
     if (err != OK)
         return err;
@@ -196,6 +215,7 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
     store_value_init(&view->value);
     store_value_init(&view->scratch);
     *ret = (struct msg_forgets){0};
+
     enum err err = read_slot(&planner, why);
     if (err == OK && query->selection.from_uid.len > 0)
         err = find_channels_of_users(&planner, ret, why);
@@ -205,6 +225,7 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
         err = find_users(&planner, why);
     if (err == OK)
         make_commands(&planner, ret);
+
     ret->applied_index = view->applied.index;
     map_free(planner.by_name, NULL);
     view_close(view);

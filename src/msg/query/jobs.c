@@ -16,10 +16,11 @@ enum { EXAMINED_MAX = 2000 };
  * looks for such deletes until it has passed this many records of others. */
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
-/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running job,
- * it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed selected
- * messages before the job found them, so consumers must confirm it too. Reads all records up to the log index
- * `cancelled`, but few after it; UINT64_MAX: reads all. */
+/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running
+ * job, it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed
+ * selected messages before the job found them, so consumers must confirm it too.
+ *
+ * cancelled: the log index of the job's CANCEL, after which only a few records are read; UINT64_MAX: all are read. */
 static enum err count_deletes(struct job_source source, uint64_t cancelled, struct msg_delete_job *item)
 {
     uint64_t counted = job_counted_index(item->log_index, item->last_index);
@@ -29,6 +30,8 @@ static enum err count_deletes(struct job_source source, uint64_t cancelled, stru
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_own = bytes_is_equal(record->origin.request_id, item->job);
         others += !is_own && record->log_index > cancelled;
+
+        /* The record that removes a forgotten channel (trace.is_last) does not count as a delete of the job. */
         if (is_own && !record->trace.is_last) {
             item->deletes++;
             item->messages += record->deleted_count;
@@ -38,6 +41,7 @@ static enum err count_deletes(struct job_source source, uint64_t cancelled, stru
         }
     }
     enum err err = store_iter_done(iter);
+
     struct slot_state state;
     if (err == OK)
         err = slot_read_state(source.store, source.snapshot, source.slot, &state, NULL);
@@ -72,7 +76,7 @@ static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job 
 enum { FIRST_DELETE_SEARCH_MAX = 64 };
 
 /* Sets item->recorded_channel_id. An ended job has lost its channel id, but its delete records have the id until the
- * channel is forgotten. With it, consumers that are younger than the job can be excluded too. */
+ * channel is forgotten. With the id, is_confirmed can also rule out consumers that were created after the job began. */
 static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
@@ -99,24 +103,27 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     enum err err = jobs_read_one(source, log_index, &row, why);
     if (err == OK && row.state != DELETE_JOB_RUNNING)
         err = why_set(why, ERR_NOT_FOUND, "the job has ended");
+
     if (err == OK) {
         *ret = item_of(slot, &row);
         err = counts_deletes ? count_deletes(source, UINT64_MAX, ret) : OK;
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
+
     store_snapshot_free(msg->store, snapshot);
     return err;
 }
 
 /* ---- lists of jobs ---------------------------------------------------------------------------- */
 
-/* A job that an index offers for a page. */
+/* A job that was found in an index, and may belong on the page. */
 struct offered_job {
     struct msg_job_place place;
     uint64_t log_index;
 };
 
+/* The state of one query for a list of jobs. */
 struct job_page_search {
     struct job_source source;
     const struct msg_jobs_query *query;
@@ -130,6 +137,7 @@ struct job_page_search {
     enum err err; /* the first error of describe */
 };
 
+/* Whether all consumers that the job concerns have confirmed it. */
 static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_delete_job *item)
 {
     const struct selection channels = msg_job_channels(item);
@@ -144,6 +152,8 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_de
     return true;
 }
 
+/* Converts the row of a job to an item of the answer. The item borrows the row's strings. The error of a failed read
+ * is stored in listing->err. */
 static struct msg_delete_job describe(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_job item = item_of(listing->source.slot, row);
@@ -180,7 +190,9 @@ static enum err list_with_ids(struct job_page_search *listing)
             continue;
         const struct row_delete_job *row = &found.rows[0];
         struct msg_delete_job *item = add_item(listing, row);
-        /* A list stops soon after a CANCEL, because the delete log after it grows without a limit. */
+
+        /* With several ids, stop reading soon after a job's CANCEL, because the delete log after it grows without a
+         * limit. */
         bool stops = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
             err = count_deletes(listing->source, stops ? row->ended_index : UINT64_MAX, item);
@@ -203,6 +215,7 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
     const struct msg_jobs_query *query = listing->query;
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
         return false;
+
     struct msg_delete_job item = describe(listing, row);
     bool is_running = row->state == DELETE_JOB_RUNNING, is_done = delete_job_is_finished(row->state);
     switch (query->list) {
@@ -222,6 +235,7 @@ static bool has_room(struct job_page_search *listing)
     return !listing->ret->more;
 }
 
+/* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
 static void examine(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
     listing->examined++;
@@ -244,6 +258,7 @@ static enum err list_newest(struct job_page_search *listing)
     return store_iter_done(iter);
 }
 
+/* Notes a job of an index as a candidate, unless an earlier page has covered its place. A store_job_visitor. */
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
@@ -262,25 +277,28 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
-/* Returns a log index such that every job of this scope which has ended up to it is missing from the list. */
+/* Returns a log index up to which the ended jobs of this scope are settled: none of them belongs to the list. */
 static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->list == MSG_JOBS_UNAPPLIED)
         return listing->proven.applied;
+
     uint64_t ret = proven_purged(listing->proven, scope);
     for (uint32_t i = 0; i < query->consumers_count; i++)
         ret = MIN(ret, query->consumers[i].confirmed);
     return ret;
 }
 
-/* Between two routine purges, thousands of erasures can finish. Their index entries show that, so no row is read. */
+/* Like add_candidate, but leaves out erasures that are settled. Thousands of them can finish between two routine
+ * purges, and their index entries show that without a read of their rows. */
 static bool add_unless_erased(void *arg, const struct job_entry *entry)
 {
     bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
     return is_settled || add_candidate(arg, entry);
 }
 
+/* Collects the jobs that may belong to the list from the indexes. A job can be collected twice. */
 static enum err find_candidates(struct job_page_search *listing)
 {
     uint8_t list = listing->query->list;
@@ -296,6 +314,7 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK)
         return err;
 
+    /* Of the ended jobs, only those that are not settled yet can belong to the list. */
     struct job_source source = listing->source;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
     return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_erased, listing);
@@ -315,6 +334,7 @@ static enum err list_unfinished(struct job_page_search *listing)
     enum err err = find_candidates(listing);
     if (listing->candidates_count > 0)
         qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), highest_first);
+
     store_value_init(&value);
     for (uint32_t i = 0; err == OK && i < listing->candidates_count; i++) {
         const struct offered_job *candidate = &listing->candidates[i];
@@ -323,12 +343,16 @@ static enum err list_unfinished(struct job_page_search *listing)
             continue; /* two indexes have offered the job */
         if (!has_room(listing))
             break;
+
         err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
         if (err == OK)
             examine(listing, row, candidate->place);
     }
+
     store_value_done(&value);
     free(listing->candidates);
+
+    /* A job that is in an index must have a row. */
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
@@ -353,6 +377,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     struct msg_delete_jobs found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct job_page_search listing = {{msg->store, snapshot, query->slot, arena}, query, .ret = &found};
+
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
         err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, NULL);
@@ -363,6 +388,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     if (err == OK)
         err = listing.err;
     store_snapshot_free(msg->store, snapshot);
+
     if (err != OK)
         return why_set(why, err, "cannot read the delete jobs of slot %u", query->slot);
     found.applied_index = applied.index;
@@ -379,11 +405,13 @@ struct blocked_users_page {
     bool more;
 };
 
+/* Adds a user of the index of blocks to the page. A store_job_visitor. */
 static bool add_blocked(void *arg, const struct job_entry *entry)
 {
     struct blocked_users_page *page = arg;
     if (page->count > 0 && bytes_is_equal(page->users[page->count - 1], entry->name))
         return true; /* several jobs block this user */
+
     page->more = page->count == page->limit;
     if (!page->more)
         page->users[page->count++] = arena_copy(page->arena, entry->name);
@@ -395,10 +423,12 @@ enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uin
 {
     if (limit == 0 || limit > MSG_BLOCKS_PAGE_MAX || after.len > MESSAGE_FROM_UID_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "invalid page of blocked users");
+
     struct blocked_users_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
     enum err err = store_visit_jobs(msg->store, NULL, slot, jobs_blocking_after(after), add_blocked, &page);
     if (err != OK)
         return why_set(why, err, "cannot read the blocked users of slot %u", slot);
+
     *ret = (struct msg_blocks){page.users, page.count, page.more};
     return OK;
 }
@@ -423,6 +453,7 @@ static bool visit_ended(void *arg, const struct job_entry *entry)
     return walk->err == OK && walk->visit(walk->arg, &row);
 }
 
+/* Calls walk.visit for the ended jobs that have changed after a log index. */
 static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
 {
     store_value_init(&walk.value);
@@ -431,22 +462,27 @@ static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
     store_value_done(&walk.value);
     if (err == OK)
         err = walk.err;
+
+    /* A job that is in an index must have a row. */
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
+/* The search of msg_find_old_jobs. last_old is its result. */
 struct old_jobs {
     uint64_t max_index, young_ms, now_ms;
     uint64_t last_old;
     uint32_t examined;
 };
 
-/* A job that is dated in the future, because a clock was wrong, counts as old once a later one is old. */
+/* Notes a job if it is old, and stops the walk at the first young one. A job that is dated in the future, because a
+ * clock was wrong, counts as old once a later one is old. */
 static bool pass_if_old(void *arg, const struct row_delete_job *row)
 {
     struct old_jobs *old = arg;
     bool is_young = row->changed_ms >= old->young_ms && row->changed_ms <= old->now_ms;
     if (is_young || row->changed_index > old->max_index)
         return false;
+
     if (row->changed_ms < old->young_ms)
         old->last_old = row->changed_index;
     return ++old->examined < EXAMINED_MAX;
@@ -463,17 +499,20 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
     return err;
 }
 
+/* The search for the first ended job that is not purged everywhere. `found` is its changed_index; 0: none. */
 struct unpurged_job {
     struct msg_proven proven;
     uint64_t max_index, found;
     enum purge_scope scope; /* of the job at `found` */
 };
 
+/* Stops the walk at the first job that is not purged everywhere. entry->number is the job's changed_index. */
 static bool pass_if_purged(void *arg, const struct job_entry *entry)
 {
     struct unpurged_job *search = arg;
     if (entry->number > search->max_index)
         return false;
+
     search->scope = purge_scope_of(entry->erases);
     if (entry->number > proven_purged(search->proven, search->scope))
         search->found = entry->number;
@@ -502,6 +541,7 @@ struct old_proofs {
     bool has_recent;
 };
 
+/* Stops the walk at the first recent proof. A store_proof_visitor. */
 static bool pass_unless_recent(void *arg, const struct row_proof *row)
 {
     struct old_proofs *old = arg;
@@ -541,6 +581,7 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, NULL, query->slot, &proven, NULL);
 
+    /* A client may still be waiting for a certificate of erasure whose proof is recent, so ignore such proofs. */
     struct msg_proven long_proven = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, query, PURGE_ERASURES, &long_proven.erased);
@@ -571,7 +612,8 @@ struct first_entry {
     uint64_t above;  /* that log index */
 };
 
-/* A job waits since it began. But if only a later change is open, such as a renewal after years, it waits since then. */
+/* Notes the first job of the walk, and stops. A job has waited since it began. But if its end is proven and only a
+ * later change is not, such as a renewal after years, it has waited since that change. */
 static bool take_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
@@ -580,14 +622,18 @@ static bool take_first_job(void *arg, const struct row_delete_job *row)
     return false;
 }
 
+/* Finds the first delete record, or change of an ended job, above a log index. */
 static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
     *ret = (struct first_entry){.above = index};
     if (index == UINT64_MAX)
         return OK;
+
     enum err err = walk_ended((struct ended_walk){source, take_first_job, .arg = ret}, index);
     if (err != OK)
         return err;
+
+    /* A record counts only if it comes before that job. */
     uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;
     uint64_t first = floor_skip_removed(floor, index) + 1;
     struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, first, end);
@@ -602,6 +648,7 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     struct slot_state state = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     const struct job_source source = {msg->store, snapshot, slot, NULL};
+
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     if (err == OK)
         err = find_first_above(source, state.floor, state.proven.applied, &unapplied);

@@ -22,6 +22,7 @@ enum {
     STEP_MAX_SEQS = 16 /* seek to skip a deleted range of this length or more */
 };
 
+/* The state of the walk over the seqs of one page. */
 struct pager {
     struct view *view;
     struct arena *arena;
@@ -31,11 +32,13 @@ struct pager {
     bool ended;        /* `at` has left the window */
     uint32_t limit;
     uint64_t bytes, max_bytes;
+
     struct store_iter *deleted_ranges; /* owned */
     bool has_deleted_range;
     struct range deleted_range; /* the next deleted range in page direction */
     struct store_iter *rows;    /* owned; opened with the first message */
     bool moved;                 /* `rows` must seek to `at` before its next read */
+
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
     struct range *deleted;
@@ -82,6 +85,8 @@ static void add_deleted(struct pager *pager, struct range deleted_range)
     uint32_t before = pager->deleted_count;
     uint64_t start = MAX(deleted_range.start, pager->from);
     uint64_t end = MIN(deleted_range.end, pager->to);
+
+    /* Cut out each range of skipped seqs. */
     for (uint32_t i = 0; i < skipped_count(skipped); i++) {
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
@@ -90,6 +95,8 @@ static void add_deleted(struct pager *pager, struct range deleted_range)
         start = gap.end + 1;
     }
     list_deleted(pager, (struct range){start, end});
+
+    /* The parts were listed in ascending order, but the list is in page direction until fill_page. */
     if (pager->descending && pager->deleted_count > before + 1)
         reverse_ranges(pager->deleted + before, pager->deleted_count - before);
 }
@@ -108,19 +115,24 @@ static void step_past(struct pager *pager, uint64_t seq)
 /* Skips and lists the deleted range at pager->at. Returns false if there is none. */
 static bool skip_deleted_range(struct pager *pager)
 {
+    /* Pass the deleted ranges that the page has left behind. */
     while (pager->has_deleted_range &&
            (pager->descending ? pager->deleted_range.start > pager->at : pager->deleted_range.end < pager->at))
         next_deleted_range(pager);
     if (!pager->has_deleted_range || pager->at < pager->deleted_range.start || pager->at > pager->deleted_range.end)
         return false;
+
     struct range range = pager->deleted_range;
     add_deleted(pager, range);
+
+    /* Continue after the range, which may extend beyond the window. */
     uint64_t edge = pager->descending ? range.start : range.end;
     if (pager->descending && edge < pager->from)
         edge = pager->from;
     else if (!pager->descending && edge > pager->to)
         edge = pager->to;
     step_past(pager, edge);
+
     /* After a short deleted range, stepping to the next row is faster than a seek. */
     pager->moved = pager->moved || range.end - range.start >= STEP_MAX_SEQS;
     return true;
@@ -137,12 +149,14 @@ static enum err find_message(struct pager *pager, struct why *why)
     else if (pager->moved)
         store_iter_seek(pager->rows, pager->at);
     pager->moved = false;
+
     bool is_there = store_iter_next(pager->rows);
     if (is_there && store_iter_seq(pager->rows) != pager->at) {
         /* The iterator has stopped at the row of a deleted message that is still in the store. */
         store_iter_seek(pager->rows, pager->at);
         is_there = store_iter_next(pager->rows);
     }
+
     if (!is_there) {
         enum err err = store_iter_done(pager->rows);
         pager->rows = NULL;
@@ -152,6 +166,7 @@ static enum err find_message(struct pager *pager, struct why *why)
             return find_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
+
     return store_iter_seq(pager->rows) == pager->at ? OK
                                                     : view_fault(pager->view, ERR_CORRUPT, "a message", pager->at, why);
 }
@@ -167,11 +182,14 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
     if (err != OK)
         return pager->descending ? view_fault(view, err, "a message", pager->at, why) : err;
     const struct row_message *row = pager->descending ? &single : store_iter_message(pager->rows);
+
+    /* The first message is taken at any size, so that a reader always makes progress. */
     uint64_t bytes = message_bytes(row);
     if (pager->messages_count > 0 && pager->bytes + bytes > pager->max_bytes) {
         *ret_full = true;
         return OK;
     }
+
     pager->bytes += bytes;
     if (pager->messages_count == pager->messages_capacity) {
         pager->messages = arena_grow(pager->arena, pager->messages, pager->messages_count, &pager->messages_capacity,
@@ -189,6 +207,8 @@ static enum err pass_damaged(struct pager *pager)
 {
     struct range *last = pager->damaged_count == 0 ? NULL : &pager->damaged[pager->damaged_count - 1];
     uint64_t seq = pager->at;
+
+    /* Extend the last range if the seq touches it. The page can run in either direction. */
     if (last != NULL && last->end + 1 == seq) {
         last->end = seq;
     } else if (last != NULL && last->start == seq + 1) {
@@ -201,16 +221,19 @@ static enum err pass_damaged(struct pager *pager)
         pager->damaged[pager->damaged_count++] = (struct range){seq, seq};
     }
     pager->damaged_seqs++;
+
     enum err err = store_iter_done(pager->rows);
     pager->rows = NULL;
     step_past(pager, seq);
     return err == ERR_CORRUPT ? OK : err;
 }
 
+/* Visits the seqs of the window in page direction, until the window ends or the page is full. */
 static enum err walk(struct pager *pager, struct why *why)
 {
     pager->ended = pager->from > pager->to;
     pager->at = pager->descending ? pager->to : pager->from;
+
     while (!pager->ended) {
         if (pager->deleted_count >= pager->deleted_max) {
             pager->more = true;
@@ -218,10 +241,13 @@ static enum err walk(struct pager *pager, struct why *why)
         }
         if (skip_deleted_range(pager))
             continue;
+
+        /* Test the limit only after the deleted ranges, so that `more` means that a message follows. */
         if (pager->messages_count == pager->limit || pager->damaged_seqs == MSG_PAGE_MAX_DELETED) {
             pager->more = true;
             return OK;
         }
+
         bool full = false;
         enum err err = take_message(pager, &full, why);
         if (err == ERR_CORRUPT && pager->lists_damaged) {
@@ -245,11 +271,13 @@ static void open_deleted_ranges(struct pager *pager)
     next_deleted_range(pager);
 }
 
+/* Closes the pager's iterators. Returns err if it is an error, otherwise the first error of an iterator. */
 static enum err close_pager(struct pager *pager, enum err err, struct why *why)
 {
     enum err rows = store_iter_done(pager->rows);
     enum err deleted_ranges = store_iter_done(pager->deleted_ranges);
     pager->rows = pager->deleted_ranges = NULL;
+
     if (err != OK)
         return err;
     if (rows != OK)
@@ -273,7 +301,9 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
     uint64_t left = pager->limit;
     uint32_t deleted_ranges = 0;
     open_deleted_ranges(pager);
+
     while (high >= pager->from) {
+        /* A deleted range is listed, but does not count towards the limit of messages. */
         if (pager->has_deleted_range && pager->deleted_range.end >= high) {
             if (deleted_ranges == pager->deleted_max)
                 break;
@@ -282,8 +312,11 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
             next_deleted_range(pager);
             continue;
         }
+
         if (left == 0 || deleted_ranges == pager->deleted_max)
             break;
+
+        /* All seqs down to the next deleted range are messages. Take as many as the limit allows. */
         uint64_t below = pager->from - 1;
         if (pager->has_deleted_range && pager->deleted_range.end > below)
             below = pager->deleted_range.end;
@@ -291,6 +324,7 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
         left -= taken;
         high -= taken;
     }
+
     *ret_low = high + 1;
     *ret_next = high >= pager->from ? high : 0;
     return close_pager(pager, OK, why);
@@ -302,9 +336,12 @@ static enum err run_down(struct pager *pager, struct why *why)
     uint64_t low = 1, next = 0;
     if (pager->from > pager->to)
         return OK;
+
     enum err err = find_low(pager, &low, &next, why);
     if (err != OK)
         return err;
+
+    /* Read the same seqs in ascending order, which is faster. */
     struct pager up = *pager;
     up.descending = false;
     up.from = low;
@@ -312,9 +349,11 @@ static enum err run_down(struct pager *pager, struct why *why)
     err = run_pager(&up, why);
     if (err != OK)
         return err;
-    /* max_bytes cuts the page short. It must keep the newest messages, so read again in descending order. */
+
+    /* If max_bytes has cut the page short, the newest messages are missing. Read again in descending order. */
     if (up.more)
         return run_pager(pager, why);
+
     up.more = next != 0;
     up.at = next;
     *pager = up;
@@ -330,6 +369,8 @@ static enum err find_until(struct pager *pager, uint64_t until_ms, uint64_t *ret
     enum err err = view_last_before(pager->view, pager->from, pager->to, until_ms + 1, &seq, why);
     if (err != OK)
         return err;
+
+    /* Deleted seqs have no timestamp, so the window includes those that follow its last message. */
     *ret_to = pager->to;
     uint64_t next = seq != 0 ? seq + 1 : pager->from;
     while (next <= pager->to) {
@@ -356,6 +397,7 @@ static enum err cut_times(struct pager *pager, const struct msg_page_query *quer
     uint64_t from = pager->from, to = pager->to;
     if (from > to)
         return OK;
+
     if (query->since_ms != 0) {
         uint64_t seq;
         enum err err = view_last_before(pager->view, from, to, query->since_ms, &seq, why);
@@ -363,24 +405,30 @@ static enum err cut_times(struct pager *pager, const struct msg_page_query *quer
             return err;
         from = seq != 0 ? seq + 1 : from;
     }
+
     if (query->until_ms != 0 && query->until_ms != UINT64_MAX) {
         enum err err = find_until(pager, query->until_ms, &to, why);
         if (err != OK)
             return err;
     }
+
     pager->from = from;
     pager->to = to;
     return OK;
 }
 
+/* Copies the result of a pager to *ret. descending: the order of messages that the query asks for. The pager may
+ * have read them in the other order. */
 static void fill_page(const struct pager *pager, bool descending, struct msg_page *ret)
 {
+    /* The lists of ranges always ascend. */
     if (pager->descending) {
         reverse_ranges(pager->deleted, pager->deleted_count);
         reverse_ranges(pager->damaged, pager->damaged_count);
     }
     if (pager->descending != descending)
         reverse_messages(pager->messages, pager->messages_count);
+
     *ret = (struct msg_page){
         .messages = pager->messages,
         .messages_count = pager->messages_count,
@@ -407,6 +455,7 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
                    (!page->more || query->descending || query->newest);
     if (!reaches || page->damaged_count == MSG_PAGE_MAX_DELETED)
         return;
+
     struct range *damaged = arena_alloc(arena, (page->damaged_count + 1) * sizeof(*damaged));
     if (page->damaged_count > 0)
         memcpy(damaged, page->damaged, page->damaged_count * sizeof(*damaged));
@@ -430,6 +479,7 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
         .max_bytes = query->max_bytes != 0 ? query->max_bytes : MSG_PAGE_MAX_BYTES,
         .lists_damaged = query->lists_damaged,
     };
+
     enum err err = cut_times(&pager, query, why);
     if (err == OK)
         err = pager.descending ? run_down(&pager, why) : run_pager(&pager, why);
@@ -446,9 +496,11 @@ static enum err find_channel(struct view *view, struct msg *msg, const struct ms
     *ret_has_damaged_tail = false;
     if (view_move_cached(view, msg, query->channel))
         return OK;
+
     enum err err = view_move(view, query->channel, why);
     if (err != OK)
         return err;
+
     err = view_load_bounds(view, why);
     *ret_has_damaged_tail = err == ERR_CORRUPT && query->lists_damaged;
     return *ret_has_damaged_tail ? view_load_readable(view, why) : err;
@@ -462,11 +514,13 @@ enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struc
     enum err err = view_open_slot(msg, channel_slot(query->channel, msg->slot_count), &view, why);
     if (err != OK)
         return err;
+
     err = find_channel(&view, msg, query, &has_damaged_tail, why);
     if (err == OK)
         err = view_get_page(&view, query, arena, ret, why);
     if (err == OK && has_damaged_tail)
         list_damaged_tail(query, arena, ret);
+
     view_close(&view);
     return err;
 }

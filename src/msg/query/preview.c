@@ -6,6 +6,7 @@
 #include "msg/query/view.h"
 #include "store/forgotten.h"
 
+/* The ranges that a request resolves to, in ascending order. */
 struct preview {
     struct view *view;
     struct range *ranges;
@@ -21,9 +22,11 @@ static enum err add_range(struct preview *preview, uint64_t start, uint64_t end,
         return why_set(why, ERR_BAD_RANGE, "invalid range %" PRIu64 "-%" PRIu64, start, end);
     if (end > last_seq && !clamp)
         return why_set(why, ERR_END_BEYOND_LAST, "end %" PRIu64 " is above the last seq, %" PRIu64, end, last_seq);
+
     end = MIN(end, last_seq);
     if (start > end)
         return OK;
+
     struct range *last = preview->count > 0 ? &preview->ranges[preview->count - 1] : NULL;
     if (last != NULL && start <= last->end)
         return why_set(why, ERR_BAD_RANGE, "the ranges must ascend and not overlap (at seq %" PRIu64 ")", start);
@@ -34,12 +37,15 @@ static enum err add_range(struct preview *preview, uint64_t start, uint64_t end,
     return OK;
 }
 
+/* Selects all messages except the newest `keep`. */
 static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why *why)
 {
     struct view *view = preview->view;
     uint64_t visible = view->last_seq - view->row.deleted_count;
     if (visible <= keep)
         return OK;
+
+    /* `kept` is the seq of the oldest message that stays. */
     uint64_t kept = view->last_seq + 1;
     if (keep > 0) {
         enum err err = view_find_newest(view, keep, &kept, why);
@@ -49,12 +55,14 @@ static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why 
     return add_range(preview, view->first_seq, kept - 1, false, why);
 }
 
+/* Selects the messages that are older than before_ms. */
 static enum err resolve_before(struct preview *preview, uint64_t before_ms, struct why *why)
 {
     struct view *view = preview->view;
     uint64_t seq;
     if (view->first_seq == 0)
         return OK;
+
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &seq, why);
     if (err != OK || seq == 0)
         return err;
@@ -100,8 +108,10 @@ static enum err close_deleted_ranges(const struct preview *preview, struct delet
     return err == OK ? OK : view_fault(preview->view, err, "deleted ranges", preview->ranges[0].start, why);
 }
 
+/* Counts the seqs in the preview's ranges that are already deleted. There must be at least one range. */
 static enum err count_deleted(const struct preview *preview, uint64_t *ret_already, struct why *why)
 {
+    /* For a single range, view_count may find the answer with fewer reads. */
     if (preview->count == 1) {
         struct range range = preview->ranges[0];
         uint64_t visible;
@@ -109,6 +119,7 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_alrea
         *ret_already = range.end - range.start + 1 - visible;
         return err;
     }
+
     struct deleted_ranges deleted_ranges;
     open_deleted_ranges(preview, &deleted_ranges);
     *ret_already = 0;
@@ -122,6 +133,7 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_alrea
             found = deleted_ranges_reach(&deleted_ranges, deleted_ranges.at.end + 1);
         }
     }
+
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
@@ -133,12 +145,15 @@ static enum err first_visible_after(const struct preview *preview, uint64_t *ret
     struct deleted_ranges deleted_ranges = {0};
     if (at != 0 && preview->ranges[0].start <= at)
         open_deleted_ranges(preview, &deleted_ranges);
+
+    /* Move past each range that covers the candidate `at`, and past the earlier deleted range that may follow it. */
     for (uint32_t i = 0; at != 0 && i < preview->count && preview->ranges[i].start <= at; i++) {
         if (preview->ranges[i].end >= at)
             at = preview->ranges[i].end + 1;
         if (deleted_ranges_has(&deleted_ranges, at))
             at = deleted_ranges.at.end + 1;
     }
+
     *ret_seq = at > view->last_seq ? 0 : at;
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
@@ -152,8 +167,9 @@ static enum err find_front_end(const struct preview *preview, uint64_t *ret_seq,
     return err;
 }
 
-/* Returns what a request asks for among the seqs up to last_seq, whether they have messages or not. It may cover more: an
- * unknown number of the last `keep` seqs are deleted, and the time of a deleted message is unknown. */
+/* Returns what a request asks for among the seqs up to last_seq, whether they have messages or not. The result may
+ * cover more than the request means, because the time of a deleted message is unknown, and so is the number of
+ * deleted seqs among the last `keep`. */
 static struct delete_demand demand_of(const struct msg_delete_request *request, uint64_t last_seq)
 {
     switch ((enum msg_delete_form)request->form) {
@@ -170,7 +186,8 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
     return (struct delete_demand){.last_seq = last_seq};
 }
 
-/* Completes a `keep` or `before` delete, whose ranges have only messages so far. */
+/* Completes a `keep` or `before` delete, whose ranges so far cover only existing messages. Sets *ret to its demand,
+ * which also covers the messages that are already deleted (struct delete_demand). */
 static enum err add_deleted_seqs(struct preview *preview, const struct msg_delete_request *request,
                                  struct delete_demand *ret, struct why *why)
 {
@@ -180,8 +197,8 @@ static enum err add_deleted_seqs(struct preview *preview, const struct msg_delet
     if (err != OK)
         return err;
 
-    /* The same request should have the same demand when it is repeated, so that it needs no new record. The times of a
-     * channel never fall, so no message after the first one that is kept can be older. */
+    /* A repeated request should have the same demand, so that it needs no new record. So the demand of a delete by
+     * time ends at front_end: timestamps never decrease, and no message after the first kept one can be older. */
     if (view->row.deleted_count > 0)
         *ret = demand_of(request, request->form == MSG_DELETE_BEFORE ? front_end : view->last_seq);
     if (ret->last_seq == 0 || ret->before_ms > view->last_timestamp_ms)
@@ -197,7 +214,8 @@ static enum err add_deleted_seqs(struct preview *preview, const struct msg_delet
     return front_end == 0 ? OK : add_range(preview, 1, front_end, false, why);
 }
 
-/* A channel without seqs may be a forgotten one. Sets *ret if the request asks for more of it than its seal covers. */
+/* A channel without seqs may be a forgotten one. Sets *ret if the request asks for more of it than the earlier
+ * requests, which its seal records (store/forgotten.h). */
 static enum err find_demand_of_forgotten(const struct view *view, const struct msg_delete_request *request,
                                          struct delete_demand *ret, struct why *why)
 {
@@ -209,23 +227,27 @@ static enum err find_demand_of_forgotten(const struct view *view, const struct m
     return err;
 }
 
+/* Fills *ret with the ranges of the preview, and with the counts that their delete would have. */
 static enum err fill_result(const struct preview *preview, struct msg_delete_result *ret, struct why *why)
 {
     *ret = (struct msg_delete_result){.first_seq = preview->view->first_seq, .last_seq = preview->view->last_seq};
     if (preview->count == 0)
         return OK;
+
     uint64_t size = 0;
     for (uint32_t i = 0; i < preview->count; i++)
         size += preview->ranges[i].end - preview->ranges[i].start + 1;
     enum err err = count_deleted(preview, &ret->already_deleted, why);
     if (err == OK)
         err = first_visible_after(preview, &ret->first_seq, why);
+
     ret->logged = true;
     ret->ranges = preview->ranges;
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;
     ret->end_seq = preview->ranges[preview->count - 1].end;
     ret->deleted_count = size - ret->already_deleted;
+
     /* Seqs that a restore has skipped are stored as deleted ranges, but never had messages. */
     for (uint32_t i = 0; i < preview->count; i++)
         ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
@@ -239,11 +261,13 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     enum err err = view_read_holds(view, arena, &holds, why);
     if (err != OK)
         return err;
+
     const struct hold *hold = holds_covering(&holds, view->channel);
     if (hold != NULL) {
         *ret = (struct msg_delete_result){.err = ERR_HELD, .hold = hold->name};
         return OK;
     }
+
     struct preview preview = {.view = view};
     uint32_t capacity = MAX(request->ranges_count, 1);
     preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
@@ -272,10 +296,12 @@ enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *re
     enum err err = view_open(msg, request->channel, &view, why);
     if (err != OK)
         return err;
+
     struct msg_delete_result result;
     err = preview_delete(&view, request, arena, &result, why);
     if (err == OK)
         *ret = result;
+
     if (ret_applied_index != NULL)
         *ret_applied_index = view.applied.index;
     view_close(&view);

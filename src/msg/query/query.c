@@ -24,6 +24,7 @@ bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t 
     return recent_visit(msg->recent, slot, after, through, report_change, &(struct change_listener){on_changed, arg});
 }
 
+/* Answers the kinds of queries that return a page of messages. */
 static enum err ask_found(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
@@ -105,11 +106,13 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
 enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                  struct why *why)
 {
+    /* The text of an error goes into the answer too, and the caller's `why` may be NULL. */
     struct why own = {.err = OK};
     *ret = (struct msg_answer){.err = OK};
     ret->err = ask(msg, query, arena, ret, &own);
     if (ret->err == OK)
         return OK;
+
     const char *text = own.text[0] != '\0' ? own.text : err_sentence(ret->err);
     ret->text = arena_copy(arena, bytes_of_string(text));
     return why_set(why, ret->err, "%s", text);

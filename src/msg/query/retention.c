@@ -68,29 +68,34 @@ static void plan_delete(struct limits_plan *plan, uint64_t through, const char *
 {
     if (through <= plan->through_seq)
         return;
+
     plan->through_seq = through;
     plan->reason = reason;
     plan->planned_for.messages = is_by_size ? count_of(plan->view) : 0;
     plan->planned_for.bytes = is_by_size ? bytes_in(plan->view) : 0;
 }
 
+/* Plans the delete for the limit max_messages. */
 static enum err by_count(struct limits_plan *plan, struct why *why)
 {
     uint64_t kept;
     if (!retention_is_exceeded(count_of(plan->view), plan->limits.max_messages))
         return OK;
+
     enum err err = view_find_newest(plan->view, plan->limits.max_messages, &kept, why);
     if (err == OK)
         plan_delete(plan, kept - 1, "max_messages", true);
     return err;
 }
 
+/* Plans the delete for the limit max_age. */
 static enum err by_age(struct limits_plan *plan, struct why *why)
 {
     struct view *view = plan->view;
     uint64_t age_ms = plan->limits.max_age_ms, end = 0;
     if (age_ms == 0)
         return OK;
+
     /* Shortcut: usually even the oldest message has not expired. If that message is damaged, go on: the binary search
      * may still succeed. */
     struct row_message first;
@@ -98,6 +103,7 @@ static enum err by_age(struct limits_plan *plan, struct why *why)
                                       &view->scratch, &first);
     if (read == OK && !is_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
+
     enum err err = OK;
     if (read == OK || read == ERR_CORRUPT)
         err = view_last_before(view, view->first_seq, view->last_seq, plan->now_ms - MIN(age_ms, plan->now_ms), &end,
@@ -125,6 +131,7 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
         else
             from = middle + 1;
     }
+
     *ret_seq = from;
     return OK;
 }
@@ -144,6 +151,7 @@ struct breaks {
 /* Moves to the next break. ERR_NOT_FOUND: there are no more. */
 static enum err next_break(struct view *view, struct breaks *at)
 {
+    /* Take the deleted range or the edit, whichever has the lower seq. */
     if (at->has_deleted_range && (!at->has_edit || store_iter_seq(at->deleted_ranges) < store_iter_seq(at->edits))) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(at->deleted_ranges);
         at->seqs = (struct range){deleted_range->start, deleted_range->end};
@@ -153,6 +161,7 @@ static enum err next_break(struct view *view, struct breaks *at)
         at->has_deleted_range = store_iter_next(at->deleted_ranges);
         return OK;
     }
+
     if (!at->has_edit)
         return ERR_NOT_FOUND;
     struct row_message row;
@@ -160,9 +169,12 @@ static enum err next_break(struct view *view, struct breaks *at)
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+
     at->seqs = (struct range){seq, seq};
     at->bytes = row.body.payload.len;
     at->at_end = row.totals.bytes;
+
+    /* The running totals have the message's first size, which is its current size minus the edits' excess. */
     at->before = at->at_end - at->bytes + row.edit.excess.bytes;
     at->edits_count++;
     at->has_edit = store_iter_next(at->edits);
@@ -176,11 +188,15 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
 {
     enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
+
+    /* The messages between two breaks form a "run", whose size is the difference of two running totals. The current
+     * run begins at seq `from`, after the total `base`. */
     struct breaks at = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, false)};
     if (view->row.edited_count > 0)
         at.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
     at.has_deleted_range = store_iter_next(at.deleted_ranges);
     at.has_edit = at.edits != NULL && store_iter_next(at.edits);
+
     enum err err = OK;
     *ret_seq = 0;
     while (*ret_seq == 0 && (err = next_break(view, &at)) == OK) {
@@ -190,14 +206,17 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
             total = at.before;
             break;
         }
+
         if (run + at.bytes >= excess || at.edits_count == EDITS_MAX)
             *ret_seq = at.seqs.end;
         if (*ret_seq != 0 && run + at.bytes < excess)
             *due_ms = 0;
+
         excess -= run + at.bytes;
         from = at.seqs.end + 1;
         base = at.at_end;
     }
+
     enum err of_deleted_ranges = store_iter_done(at.deleted_ranges), of_edits = store_iter_done(at.edits);
     if (err == OK || err == ERR_NOT_FOUND)
         err = of_deleted_ranges != OK ? of_deleted_ranges : of_edits;
@@ -205,16 +224,20 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
         *ret_seq = 0;
         return view_fault(view, err, "deleted ranges and edits", from, why);
     }
+
+    /* Unless the seq was that of a break, it is inside the run from `from` to `to`. */
     if (*ret_seq != 0 || from > to || total - base < excess)
         return OK; /* if the totals are inconsistent, msg_recompute will report it */
     return find_in_run(view, from, to, base, excess, ret_seq, why);
 }
 
+/* Plans the delete for the limit max_bytes. */
 static enum err by_bytes(struct limits_plan *plan, struct why *why)
 {
     uint64_t bytes = bytes_in(plan->view), end = 0;
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
+
     enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
     plan_delete(plan, end, "max_bytes", true);
     return err;
@@ -230,6 +253,8 @@ static uint64_t idle_since_ms(const struct limits_plan *plan)
     return MAX(since_ms, plan->restored_ms);
 }
 
+/* Plans the delete that the limits require now, and the time of the next check. The limit that deletes most gives
+ * the reason. */
 static enum err make_plan(struct limits_plan *plan, struct why *why)
 {
     const struct retention *limits = &plan->limits;
@@ -241,6 +266,8 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
                                                 .max_idle_ms = limits->max_idle_ms};
     if (view->first_seq == 0)
         return OK;
+
+    /* An idle channel loses all its messages. The delete applies only if no message has arrived since (last_seq). */
     uint64_t idle_ms = limits->max_idle_ms;
     if (idle_ms != 0 && is_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms) &&
         (!plan->protects_imports ||
@@ -249,6 +276,7 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
         plan->planned_for.last_seq = view->last_seq;
         return OK;
     }
+
     enum err err = by_age(plan, why);
     if (err == OK)
         err = by_count(plan, why);
@@ -268,6 +296,7 @@ struct checker {
     uint32_t ttls, ttls_max;
 };
 
+/* Appends a command to those of a channel, and returns the copy. */
 static struct command *add_command(struct checker *checker, struct msg_expired_channel *item, struct command command)
 {
     enum { COMMANDS_MAX = 2 }; /* one for the limits, one for the ttls */
@@ -296,6 +325,7 @@ static struct command *add_delete(struct checker *checker, struct msg_expired_ch
                                                     .origin = origin_for(reason)}});
 }
 
+/* Adds the delete that the limits of the view's channel require, and sets the time of its next check. */
 static enum err check_limits(struct checker *checker, struct msg_expired_channel *item, struct retention limits,
                              struct why *why)
 {
@@ -305,23 +335,28 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
                                .limits = limits,
                                .restored_ms = checker->ret->rules.restored_ms,
                                .protects_imports = true};
+
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
     if (err != OK)
         return err;
+
     item->due.due_ms = plan.due_ms;
     if (view->first_seq != 0 && plan.through_seq >= view->first_seq) {
         struct command *command =
             add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
         command->flags = COMMAND_PLANNED;
         command->delete_.planned_for = plan.planned_for;
+
+        /* A large delete may be applied only in part, so check again at once. */
         if (plan.through_seq - view->first_seq >= WHOLE_SEQS)
             item->due.due_ms = 0;
     }
     return OK;
 }
 
+/* The walk over the ttl index of one channel. */
 struct ttl_walk {
     struct checker *checker;
     struct msg_due *due;
@@ -333,6 +368,7 @@ struct ttl_walk {
     struct why *why;
 };
 
+/* Adds a row of the ttl index to the command that removes stale rows. */
 static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
 {
     struct checker *checker = walk->checker;
@@ -344,6 +380,8 @@ static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
     drops->rows = checker->drops;
 }
 
+/* Handles a row of the ttl index. An expired message is added to walk->seqs. If it is already deleted, its row is
+ * dropped. A store_ttl_visitor. */
 static bool take_ttl(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
@@ -351,18 +389,24 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
     struct msg_due *due = walk->due;
     uint64_t now_ms = checker->query->now_ms;
     uint64_t ttl_ms = row->ttl_s * UINT64_C(1000), timestamp_ms = row->expires_ms - ttl_ms;
+
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
     }
+
+    /* At the limit of this check, delete what was found, and check again at once. */
     if (walk->taken == TTLS_OF_CHANNEL || checker->ttls >= checker->ttls_max) {
         walk->is_due = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
+
     walk->taken++;
     checker->ttls++;
+
+    /* A delete does not remove the ttl rows of its messages. */
     bool is_deleted = !checker->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
     if (!is_deleted)
         walk->err = view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->deleted, walk->why);
@@ -384,12 +428,15 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     const struct view *view = &checker->view;
     struct ttl_walk walk = {.checker = checker, .due = &item->due, .why = why};
     uint64_t from_ms = item->due.ttl_from_ms;
+
+    /* The walk lowers ttl_from_ms to the first row that it finds. After an error, the old value stays. */
     item->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.seqs);
     enum err err = store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, from_ms, take_ttl, &walk);
     err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", 0, why);
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
+
     if (walk.is_due && walk.seqs.count > 0)
         add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
     if (walk.is_due && walk.seqs.count > WHOLE_RANGES)
@@ -398,20 +445,23 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     return err;
 }
 
+/* Marks the channel as damaged if err is ERR_CORRUPT, so that the other channels are still checked. Returns any
+ * other error. */
 static enum err note_damage(struct msg_expired_channel *item, enum err err)
 {
     item->is_damaged |= err == ERR_CORRUPT;
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. A held
- * channel is never due: lifting the hold changes the rules, which starts a scan of the slot. */
+/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. A
+ * held channel is never due: lifting the hold changes the rules, which starts a scan of the slot. */
 static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
                               struct why *why)
 {
     const struct view *view = &checker->view;
     if (holds_covering(&checker->ret->rules.holds, view->channel) != NULL)
         return OK;
+
     struct retention limits = retention_of(&checker->ret->rules, view->channel, own_limits(&view->row));
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
@@ -420,11 +470,14 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
         item->due.ttl_from_ms = MSG_NEVER;
     else if (err == OK)
         err = note_damage(item, check_ttls(checker, item, why));
+
+    /* After a command, the next check follows in MSG_AGAIN_MS, unless work is already waiting. */
     if (item->commands_count > 0 && item->due.due_ms > checker->query->now_ms)
         item->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
 }
 
+/* Appends a channel to the result, with no check due so far. */
 static struct msg_expired_channel *add_item(struct checker *checker, struct channel channel, uint64_t ttl_from_ms)
 {
     struct msg_expired *ret = checker->ret;
@@ -448,6 +501,8 @@ static void find_next_ttls(const struct view *view, struct channel after, struct
     ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, arena, &ret->channel);
 }
 
+/* Returns whether the view's channel may have rows in the ttl index. Call it for the channels in ascending order: it
+ * moves *next on. */
 static bool may_have_ttls(const struct view *view, struct arena *arena, struct next_ttls *next)
 {
     struct channel channel = view->channel;
@@ -456,10 +511,12 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct n
     if (channel.type != next->channel.type ? channel.type < next->channel.type
                                            : bytes_compare(channel.id, next->channel.id) < 0)
         return false;
+
     find_next_ttls(view, channel, arena, next);
     return true;
 }
 
+/* Checks the next channels of the slot, and sets ret->next if more may follow. */
 static enum err scan(struct checker *checker, struct why *why)
 {
     struct view *view = &checker->view;
@@ -469,6 +526,7 @@ static enum err scan(struct checker *checker, struct why *why)
     store_iter_skip_damaged(iter);
     struct next_ttls next;
     find_next_ttls(view, checker->query->after, checker->arena, &next);
+
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && store_iter_next(iter); rows++) {
         struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), 0);
@@ -476,12 +534,16 @@ static enum err scan(struct checker *checker, struct why *why)
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
         err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next), why);
+
+        /* Keep the channel in the result only if it will need a check, or is damaged. */
         ret->count -= item->due.due_ms == MSG_NEVER && !item->is_damaged;
+
         if (rows == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
             break;
         }
     }
+
     enum err done = store_iter_done(iter);
     ret->has_damage = done == ERR_CORRUPT;
     return err != OK || done == OK || ret->has_damage
@@ -498,14 +560,18 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
     enum err err = view_open_slot(msg, query->slot, view, why);
     if (err != OK)
         return err;
+
     err = rules_read(view->store, view->snapshot, view->slot, arena, &ret->rules, why);
     for (uint32_t i = 0; err == OK && i < query->count; i++) {
         struct msg_expired_channel *item =
             add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
+
+        /* Leave some of the ttl rows for each channel that follows. */
         checker.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         err = view_move(view, item->due.channel, why);
         err = err == OK ? check_channel(&checker, item, true, why) : note_damage(item, err);
     }
+
     if (err == OK && query->scans)
         err = scan(&checker, why);
     view_close(view);
@@ -523,6 +589,7 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
     enum err err = make_plan(&plan, why);
     if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)
         return err;
+
     uint64_t count;
     err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, &(uint64_t){0}, why);
     if (holds_covering(&ret->rules.holds, view->channel) != NULL) {
@@ -534,23 +601,27 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
     return err;
 }
 
+/* Counts what the rule would delete in the next channels that it matches. Sets ret->next if more may follow. */
 static enum err count_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                                struct msg_rules *ret, struct why *why)
 {
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(query->rule.channel_type),
                             query->rule.channel_prefix, query->after);
+
     enum err err = OK;
     for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
         struct channel channel = store_iter_channel(iter);
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
             break; /* an id equal to the prefix sorts before all longer ids */
+
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
             err = count_channel(view, query, ret, why);
         if (rows == SCAN_CHANNELS)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
     }
+
     enum err done = store_iter_done(iter);
     return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
 }
@@ -578,6 +649,7 @@ struct ttl_count {
     struct why *why;
 };
 
+/* Counts the message of a ttl row if it has expired, and is not deleted or counted already. A store_ttl_visitor. */
 static bool count_ttl(void *arg, const struct row_ttl *row)
 {
     struct ttl_count *count = arg;
@@ -619,6 +691,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     if (retention_is_none(&plan.limits) && !reads_ttls)
         return OK;
 
+    /* Count what the limits delete, unless an earlier query has begun this channel. */
     uint64_t messages = 0;
     enum err err = view_load_bounds(view, why);
     if (err == OK)
@@ -666,6 +739,7 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
 }
 
+/* Counts the messages that would be deleted without the hold query->lifted. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
@@ -698,6 +772,7 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
     enum err err = view_open_slot(msg, slot, &view, why);
     if (err != OK)
         return err;
+
     err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
     if (err == OK && query != NULL && query->counts)
         err = count_channels(&view, query, arena, ret, why);

@@ -14,6 +14,7 @@
 
 enum { ROWS_DEFAULT = 2000 };
 
+/* The state of one query. */
 struct selected_search {
     const struct msg_selection_query *query;
     struct store *store;                   /* borrowed */
@@ -31,6 +32,7 @@ struct selected_search {
     bool wants_names; /* list the selected channels only, without reading messages */
 };
 
+/* Prepares a new iterator for the query, and returns it. */
 static struct store_iter *begin(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
@@ -38,6 +40,7 @@ static struct store_iter *begin(const struct selected_search *walk, struct store
     return iter;
 }
 
+/* Closes an iterator. With skips_damaged, a damaged row is noted in the answer, and is no error. */
 static enum err end(const struct selected_search *walk, struct store_iter *iter)
 {
     enum err err = store_iter_done(iter);
@@ -54,6 +57,7 @@ static bool is_full(const struct selected_search *walk)
            walk->bytes >= (query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes);
 }
 
+/* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
 static bool is_past(const struct msg_selection_query *query, const struct row_message *row)
 {
     return (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index) ||
@@ -68,6 +72,7 @@ static bool add_range(struct selected_search *walk, struct msg_selected_channel 
         last->end = seq;
         return true;
     }
+
     if (channel->ranges_count == DELETE_RANGES_MAX)
         return false;
     if (channel->ranges_count == walk->ranges_capacity) {
@@ -79,12 +84,15 @@ static bool add_range(struct selected_search *walk, struct msg_selected_channel 
     return true;
 }
 
+/* Adds a selected message to the channel's answer. Returns false, and adds nothing, if the channel cannot take
+ * another range. */
 static bool add(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
                 const struct row_message *row)
 {
     bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
     if (wants_ranges && !add_range(walk, channel, seq))
         return false;
+
     if (walk->query->wants == MSG_SELECTED_MESSAGES) {
         uint32_t at = (uint32_t)channel->count;
         if (at == walk->messages_capacity) {
@@ -95,6 +103,7 @@ static bool add(struct selected_search *walk, struct msg_selected_channel *chann
         channel->messages = walk->messages;
         walk->bytes += message_bytes(row);
     }
+
     walk->found++;
     channel->count++;
     channel->bytes += row->body.payload.len;
@@ -120,6 +129,7 @@ static enum err open_deleted_ranges(const struct selected_search *walk, struct c
     struct row_channel row;
     struct channel_rows rows = {walk->store, walk->snapshot, walk->query->slot, name, &row};
     *ret = (struct deleted_ranges){0};
+
     store_value_init(&value);
     enum err err = store_get_channel(rows.store, rows.snapshot, rows.slot, name, &value, &row);
     if (err == OK)
@@ -134,19 +144,24 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     struct msg_selected *ret = walk->ret;
     struct msg_selected_channel channel = {.channel = name,
                                            .is_held = holds_covering(&walk->rules.holds, name) != NULL};
+
+    /* Each channel of the answer has its own arrays. */
     walk->messages = NULL;
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
+
     struct deleted_ranges deleted_ranges;
     enum err err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
     if (err != OK)
         return err;
+
     struct store_iter *iter =
         begin(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_past(walk->query, row))
             break;
+
         bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
         ret->more = is_full(walk) || (is_selected && !add(walk, &channel, store_iter_seq(iter), row));
         if (ret->more) {
@@ -156,8 +171,11 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         }
         walk->rows++;
     }
+
     if (channel.count > 0)
         add_channel(walk, channel);
+
+    /* Damage in the deleted ranges is ignored, as in open_deleted_ranges. */
     err = end(walk, iter);
     enum err closed = deleted_ranges_close(&deleted_ranges);
     return err == OK && closed != ERR_CORRUPT ? closed : err;
@@ -170,6 +188,7 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
     if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels ||
         holds_covering(&walk->rules.holds, name) == NULL)
         return OK;
+
     struct store_iter *iter =
         store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, false);
     walk->ret->held_empty_channels += !store_iter_next(iter);
@@ -181,12 +200,15 @@ static enum err visit(struct selected_search *walk, struct channel channel, uint
 {
     struct msg_selected *ret = walk->ret;
     walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
+
     bool is_selected = selection_has_channel(&walk->query->selection, channel);
     if (is_selected && walk->wants_names)
         add_channel(walk, (struct msg_selected_channel){.channel = channel});
     enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
     if (err == OK && is_selected)
         err = count_if_held_and_empty(walk, channel);
+
+    /* This channel is complete. next_seq is above its messages, so the next query continues with the next channel. */
     if (!ret->more && is_full(walk)) {
         ret->more = true;
         ret->next = channel;
@@ -201,6 +223,7 @@ static struct channel keep_channel(const struct selected_search *walk, const str
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
 }
 
+/* Visits the channels after query->next that match the selection's type and id or prefix. */
 static enum err walk_all_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -209,6 +232,7 @@ static enum err walk_all_channels(struct selected_search *walk)
     struct store_iter *iter =
         begin(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
                                         type_filter_get(selection->channel_type), prefix, query->next));
+
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
         err = visit(walk, keep_channel(walk, iter), 1);
@@ -223,6 +247,7 @@ struct user_rows {
     uint64_t first_seq;
 };
 
+/* Moves to the user's next channel. After the last one, closes the iterator. */
 static enum err next_row(const struct selected_search *walk, struct user_rows *rows)
 {
     struct bytes from_uid;
@@ -232,6 +257,7 @@ static enum err next_row(const struct selected_search *walk, struct user_rows *r
         rows->channel = store_iter_channel(rows->iter);
         return OK;
     }
+
     enum err err = end(walk, rows->iter);
     rows->iter = NULL;
     return err;
@@ -256,12 +282,16 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     struct user_rows *users = alloc_array(map_count(walk->users), sizeof(*users));
     uint32_t count = 0;
     enum err err = OK;
+
+    /* Open an iterator for each user who has a row left. */
     for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
         users[count].iter =
             begin(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
         err = next_row(walk, &users[count]);
         count += users[count].iter != NULL;
     }
+
+    /* Visit the lowest channel, from the first message that any of the users has in it. */
     for (const struct user_rows *first; err == OK && !walk->ret->more && (first = first_of(users, count)) != NULL;) {
         struct channel channel = keep_channel(walk, first->iter);
         uint64_t first_seq = first->first_seq;
@@ -274,6 +304,7 @@ static enum err walk_channels_of_users(struct selected_search *walk)
         if (err == OK)
             err = visit(walk, channel, first_seq);
     }
+
     for (uint32_t i = 0; i < count; i++) {
         enum err done = end(walk, users[i].iter);
         err = err == OK ? done : err;
@@ -282,6 +313,7 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     return err;
 }
 
+/* Runs the search, from the place at which the previous answer has ended. */
 static enum err walk_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -290,9 +322,12 @@ static enum err walk_channels(struct selected_search *walk)
         walk->users = map_new();
     for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
         map_put(walk->users, name, walk);
-    /* query->next can come from a client, so check that it is selected. */
+
+    /* Finish the channel in which the previous answer has ended. query->next can come from a client, so check that
+     * it is selected. */
     if (!walk->wants_names && query->next.id.len > 0 && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
+
     if (err == OK && !walk->ret->more)
         err = walk->users == NULL ? walk_all_channels(walk) : walk_channels_of_users(walk);
     map_free(walk->users, NULL);
@@ -318,6 +353,7 @@ static bool set_blocked(void *selected, const struct job_entry *entry)
     return false;
 }
 
+/* Sets is_blocked if the selection has a single user, and a job blocks that user. */
 static enum err read_block(const struct selected_search *walk)
 {
     const struct selection *selection = &walk->query->selection;
@@ -335,6 +371,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct selected_search walk = {
         .query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
+
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, NULL);
@@ -343,6 +380,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);
+
     if (err != OK)
         return why_set(why, err, "cannot read the selected messages in slot %u", query->slot);
     found.applied_index = applied.index;

@@ -42,6 +42,7 @@ struct msg_sweep {
     struct bytes users[DROP_SENDERS_MAX]; /* of the last command; they point into the candidates */
 };
 
+/* The state of one step, which has its own snapshot. `work` counts towards STEP_WORK. */
 struct step {
     struct msg_sweep *sweep;
     struct view view;
@@ -116,6 +117,7 @@ static void add_candidate(struct swept_channel *channel, struct window_row *send
     channel->next_seq = MIN(channel->next_seq, sender->row.first_seq);
 }
 
+/* Takes the rows of the current channel from the window, and keeps those that are candidates. */
 static enum err choose_candidates(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
@@ -125,6 +127,8 @@ static enum err choose_candidates(struct step *step)
 
     for (; err == OK && step->work < STEP_WORK && has_next_row(sweep); step->work++) {
         struct window_row *sender = window_take(&sweep->window);
+
+        /* Only an idle row needs `removable`, which costs a read. */
         if (sender->row.is_idle && !knows_removable) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable);
             knows_removable = true;
@@ -183,6 +187,8 @@ static enum err list_candidates(struct step *step)
         return err;
 
     uint32_t count = 0, listed = 0;
+
+    /* Take the candidates from the end of the array, where msg_sweep_confirm removes them. */
     while (listed < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
         struct bytes name = channel->candidates[channel->count - ++listed]->from_uid;
         if (map_find(channel->unseen, name) == NULL)
@@ -248,9 +254,11 @@ static enum err examine_window(struct step *step)
     struct swept_channel *channel = &sweep->current;
 
     while (step->work < STEP_WORK) {
+        /* Discard the rows of a channel that is left out. */
         for (; channel->is_left_out && step->work < STEP_WORK && has_next_row(sweep); step->work++)
             free(window_take(&sweep->window));
 
+        /* When nothing is left to do in the current channel, go on to the next one, or to the next window. */
         bool has_candidates = channel->id.len > 0 && !channel->is_left_out && map_count(channel->unseen) > 0;
         if (!has_candidates && !has_next_row(sweep)) {
             end_channel(channel);
@@ -261,7 +269,7 @@ static enum err examine_window(struct step *step)
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* A row that cannot be read may be a message of any candidate. So damage leaves the whole channel alone. */
+        /* A damaged row may be a message of any candidate, so no user row of that channel may be changed. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
         if (err == ERR_CORRUPT)
             channel->is_left_out = step->ret->has_damage = true;

@@ -29,12 +29,14 @@ static struct window_row *copy_row(const struct window_row *row)
     return copy;
 }
 
+/* Replaces the row in *place, which may be NULL, with a copy of `row`. */
 static void keep_copy(struct window_row **place, const struct window_row *row)
 {
     free(*place);
     *place = copy_row(row);
 }
 
+/* Orders rows by channel type, channel id and user. */
 static bool is_below(const struct window_row *a, const struct window_row *b)
 {
     if (a->channel.type != b->channel.type)
@@ -49,6 +51,7 @@ static void push(struct sweep_window *window, struct window_row *row)
 {
     window->heap = alloc_grow(window->heap, window->count, &window->capacity, sizeof(struct window_row *));
 
+    /* Move the gap up from the end of the heap to where the row fits. */
     uint32_t at = window->count++;
     for (; at > 0 && is_below(window->heap[(at - 1) / 2], row); at = (at - 1) / 2)
         window->heap[at] = window->heap[(at - 1) / 2];
@@ -81,6 +84,7 @@ struct window_row *window_take(struct sweep_window *window)
 
 /* ---- passes ----------------------------------------------------------------------------------- */
 
+/* Adds a row to the window, unless an earlier window has had it. A full window keeps its lowest rows. */
 static void offer(struct sweep_window *window, const struct window_row *row)
 {
     if (window->after != NULL && !is_below(window->after, row))
@@ -106,12 +110,16 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
         struct window_row row = {.channel = store_iter_channel(iter)};
         row.row = *store_iter_user_channel_row(iter, &row.from_uid);
         offer(window, &row);
+
+        /* The next call continues after the last row of this one. */
         if (++count == limit)
             keep_copy(&window->read, &row);
     }
     enum err err = store_iter_done(iter);
 
     window->read_count += count;
+
+    /* The pass ends with the index. The next window begins after the highest row of this one. */
     window->is_filled = err == OK && count < limit;
     if (window->is_filled && window->has_more)
         keep_copy(&window->after, window_peek(window));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c). Thread: a window
- * belongs to its caller. */
+/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c). Thread: a
+ * window belongs to its caller. */
 #ifndef MSG_QUERY_SWEEP_WINDOW_H
 #define MSG_QUERY_SWEEP_WINDOW_H
 

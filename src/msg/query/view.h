@@ -51,6 +51,7 @@ MUST_USE enum err view_load_readable(struct view *view, struct why *why);
 MUST_USE enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row,
                                 struct why *why);
 void view_close(struct view *view);
+
 struct channel_rows view_rows(const struct view *view);
 /* Counts the visible messages in a range that ends at or before last_seq. To do so it reads the deleted ranges either
  * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
@@ -68,14 +69,21 @@ MUST_USE enum err view_last_before(struct view *view, uint64_t from, uint64_t to
                                    struct why *why);
 /* Finds the seq of the n-th newest visible message, where n is `number`: from 1 to the number of visible messages. */
 MUST_USE enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why);
+
 /* Like msg_get_page, for a view whose bounds are loaded. Ignores query->channel. In page.c. */
 MUST_USE enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena,
                                 struct msg_page *ret, struct why *why);
+
+/* Copies a delete record, with its ranges and strings, into arena. */
 void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
                         struct msg_delete_record *ret); /* deletelog.c */
 /* Reads the legal holds of the view's slot into arena. */
 MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, struct holds *ret, struct why *why);
+
+/* Fills *ret with the counters and settings of the view's channel. The bounds must be loaded. */
 void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret);
+
+/* Copies a message, with its strings, into arena. */
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
 uint64_t message_bytes(const struct row_message *row); /* the size that counts towards the byte limit of an answer */
 void reverse_messages(struct msg_message *items, uint32_t count);
