@@ -57,6 +57,7 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
                                        .existing = {row->last_seq, row->totals_at_last.digest}};
     channel->row.retention = arena_copy(&catalog->arena, row->retention);
     channel->row.skipped = arena_copy(&catalog->arena, row->skipped);
+
     const void *old = map_put(catalog->by_name, name_key_of(name, &space), channel);
     assert_in_tests(old == NULL);
     return catalog->channels = channel;
@@ -81,7 +82,7 @@ uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
     return edit == NULL ? 0 : edit->log_index;
 }
 
-/* ---- rows: each of these functions returns false if the row does not fit those before it ------------ */
+/* ---- rows: each function adds a row to the catalog, or returns false if it contradicts earlier rows ---- */
 
 static bool list_channel(struct msg_catalog *catalog, const struct store_row *row)
 {
@@ -92,6 +93,7 @@ static bool list_channel(struct msg_catalog *catalog, const struct store_row *ro
         return false;
     if (row->channel_row.log_index > scope->index)
         return false;
+
     (void)catalog_add_channel(catalog, row->channel, &row->channel_row);
     return true;
 }
@@ -99,15 +101,20 @@ static bool list_channel(struct msg_catalog *catalog, const struct store_row *ro
 static bool list_deleted(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct row_deleted *range = &row->deleted;
+
+    /* The row of a forgotten name belongs to no channel. */
     if (channel_is_pseudonym(row->channel))
         return true;
+
     struct listed_channel *channel = catalog_find(catalog, row->channel);
     if (channel == NULL || range->start > range->end)
         return false;
     if (range->start <= channel->last_deleted.end || range->end > channel->row.last_seq)
         return false;
+
     ranges_add(&channel->deleted, range->start, range->end);
     channel->last_deleted = *range;
+
     assert_in_tests(channel->existing.count > range->end - range->start);
     channel->existing.count -= range->end - range->start + 1;
     channel->existing.hash =
@@ -122,6 +129,7 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
         return false;
     if (channel->edits_count > 0 && channel->edits[channel->edits_count - 1].seq >= row->number)
         return false;
+
     if (channel->edits_count == channel->edits_capacity)
         channel->edits = arena_grow(&catalog->arena, channel->edits, channel->edits_count, &channel->edits_capacity,
                                     sizeof(*channel->edits));
@@ -141,6 +149,7 @@ static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
         return false;
     if (message_id_log_index(is->message.message_id) > catalog->scope.index)
         return false;
+
     row->hash = row_message_hash(is->slot, is->channel, is->number, &is->message);
     message_sum_add(&row->listed->included, row->hash);
     return true;
@@ -159,8 +168,8 @@ static bool list_row(struct msg_catalog *catalog, struct snapshot_row *row)
     return row->is.family != STORE_DELETE_LOG || row->is.number <= catalog->scope.index;
 }
 
-/* Checks that each channel has all its deleted ranges and edits. No digest covers a differential backup, and without one
- * of these rows, an older source would supply a deleted message or a replaced text. */
+/* Checks that each channel has all its deleted ranges and edits. No digest covers a differential backup. If one of
+ * these rows were missing, an older source would supply a deleted message or a replaced text. */
 static enum err check_channels(const struct msg_catalog *catalog, struct why *why)
 {
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
@@ -172,11 +181,13 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
     return OK;
 }
 
-/* The families ascend, except that the messages come last. The keys of a family ascend, so no key comes twice. */
+/* Returns whether a row may follow the previous one, and remembers its key. The families ascend, except that the
+ * messages come last. The keys of a family ascend, so no key comes twice. */
 static bool follows(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family;
     bool ret = rank > catalog->rank || (rank == catalog->rank && bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0);
+
     catalog->rank = rank;
     buf_clear(&catalog->key);
     buf_append_bytes(&catalog->key, raw->key);
@@ -194,15 +205,19 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             return err;
         if (!follows(catalog, &row.raw))
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
+
+        /* The first message ends the catalog, which must then be complete. */
         if (row.is.family == STORE_MESSAGES && !row.is_edit && !catalog->is_complete) {
             err = check_channels(catalog, why);
             if (err != OK)
                 return err;
             catalog->is_complete = true;
         }
+
         if (!list_row(catalog, &row))
             return why_set(why, ERR_CORRUPT, "a row of slot %u contradicts the rows before it", slot);
         snapshot_row_count(&row.raw, &catalog->counts);
+
         err = visit == NULL ? OK : visit(arg, &row, why);
         if (err != OK)
             return err;
@@ -221,7 +236,11 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_coun
     uint32_t slot = catalog->scope.slot;
     if (own->messages != counts.messages || own->channels != counts.channels || own->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
+
+    /* A source without messages has not had its catalog checked yet. */
     enum err err = catalog->is_complete ? OK : check_channels(catalog, why);
+
+    /* Only a full source has all the messages that exist. */
     if (err != OK || catalog->scope.since != 0)
         return err;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)

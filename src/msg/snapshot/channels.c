@@ -2,15 +2,16 @@
 /*
  * The end of a merge: checks the messages of each channel against the deciding source, and writes the channel's row.
  *
- * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt: every
- * seq without a message becomes part of a deleted range, and the running totals count only the messages that are there.
- * The seq of a lost message is skipped, so that it does not count as deleted.
+ * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt:
+ * every seq without a message becomes part of a deleted range, and the running totals count only the messages that are
+ * there. The seq of a lost message is skipped, so that it does not count as deleted.
  */
 #include <stdlib.h>
 
 #include "msg/snapshot/merging.h"
 
-/* Writes the deleted range from the seq after `after` to `end`, unless it is empty. It has had no messages. */
+/* Writes the deleted range from the seq after `after` to `end`, unless it is empty. The range counts as having had
+ * no messages, so the running totals are the same at both of its edges. */
 static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after, uint64_t end)
 {
     uint32_t slot = merge->options.slot;
@@ -18,11 +19,14 @@ static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uin
     if (end <= after)
         return;
     assert_in_tests(last->end <= after); /* deleted ranges do not overlap */
+
+    /* Deleted ranges must not touch, so extend the previous one if it ends here. */
     if (after > 0 && last->end == after)
         merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last));
     else
         *last = (struct row_deleted){after + 1, end, channel->row.totals_at_last, channel->row.totals_at_last};
     last->end = end;
+
     store_put_deleted(merge->batch, slot, channel->name, last);
     merge_add_hash(merge, row_deleted_hash(slot, channel->name, last));
     row_channel_note_deleted_range(&channel->row, last);
@@ -31,6 +35,7 @@ static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uin
 
 /* ---- rebuilding a channel -------------------------------------------------------------------------- */
 
+/* Removes all deleted ranges of a channel from the new store, and from the digest. */
 static enum err remove_deleted_ranges(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                       struct channel name, struct why *why)
 {
@@ -43,6 +48,7 @@ static enum err remove_deleted_ranges(struct msg_merge *merge, const struct stor
         store_remove_deleted(merge->batch, slot, name, &old->start, 1);
         err = merge_write_if_full(merge, why);
     }
+
     enum err done = store_iter_done(iter);
     return err == OK ? merge_fault(merge, done, why) : err;
 }
@@ -54,11 +60,13 @@ static void remove_message(struct msg_merge *merge, struct channel name, uint64_
     store_remove_messages(merge->batch, slot, name, seq, seq);
     if (row->edit.log_index != 0)
         store_remove_edit(merge->batch, slot, name, seq);
+
     assert_in_tests(merge->result.messages > 0);
     merge->result.messages--;
 }
 
-/* Writes a message again with the new running totals. They count it as it is now, so its edits have no excess. */
+/* Writes a message again with the new running totals. They count the message in its current version, so its edits
+ * have no excess (struct row_edit). */
 static void count_message(struct msg_merge *merge, struct listed_channel *channel, uint64_t seq, struct row_message row)
 {
     uint32_t slot = merge->options.slot;
@@ -67,23 +75,30 @@ static void count_message(struct msg_merge *merge, struct listed_channel *channe
     totals->digest = hash128_add(totals->digest, row_message_hash(slot, channel->name, seq, &row));
     row.totals = *totals;
     row.edit.excess = (struct totals){0};
+
     store_put_message(merge->batch, slot, channel->name, seq, &row);
     if (row.edit.log_index != 0)
         store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
     channel->row.edited_count += row.edit.log_index != 0;
 }
 
+/* Writes the deleted ranges and the running totals of a channel anew, from the messages that it really has. Removes
+ * the revoked messages. */
 static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *snapshot, struct listed_channel *channel,
                         struct why *why)
 {
     struct row_channel *row = &channel->row;
     uint64_t last_seq = 0;
+
+    /* Start from an empty channel. */
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};
     row->forgotten = (struct forget_progress){0}; /* as after a delete */
     channel->last_deleted = (struct row_deleted){0};
+
     enum err err = remove_deleted_ranges(merge, snapshot, channel->name, why);
+
     struct store_iter *iter =
         store_iter_messages(merge->options.store, snapshot, merge->options.slot, channel->name, 1, MSG_SEQ_MAX, false);
     while (err == OK && store_iter_next(iter)) {
@@ -99,7 +114,9 @@ static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *sn
         }
         err = merge_write_if_full(merge, why);
     }
+
     put_gap(merge, channel, last_seq, row->last_seq);
+
     enum err done = store_iter_done(iter);
     return err == OK ? merge_fault(merge, done, why) : err;
 }
@@ -119,26 +136,33 @@ static enum err allow_retries(struct msg_merge *merge, const struct store_snapsh
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation_id, &id);
         const struct listed_channel *channel = catalog_find(merge->decider, store_iter_channel(iter));
         bool is_lost = channel != NULL && ranges_has(&channel->merged->missing, row->seq);
+
         if (!is_lost)
             continue;
+
         bool is_edited = listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
         if (is_edited)
             continue;
+
+        /* The slot's state has the count and the hash of each generation's rows. */
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
         assert_in_tests(generation != NULL); /* put_row writes no row of another generation */
         assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, hash);
+
         merge_sub_hash(merge, hash);
         store_remove_dedup(merge->batch, slot, generation_id, channel->name, id);
         err = merge_write_if_full(merge, why);
     }
+
     enum err done = store_iter_done(iter);
     return err == OK ? merge_fault(merge, done, why) : err;
 }
 
-/* Returns the new value of row_channel.skipped. The caller frees its data. */
+/* Returns the new value of row_channel.skipped: the old ranges, the lost messages, and the margin. The caller frees
+ * its data. */
 static struct bytes encode_skipped(const struct listed_channel *channel, struct range margin)
 {
     const struct ranges *lost = &channel->merged->missing;
@@ -148,11 +172,14 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
         if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
             ranges_add(&skipped, range.start, range.end);
     }
+
+    /* The list is limited. Lost messages that do not fit count as deleted. */
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
     bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
     assert_in_tests(is_full ||
                     ranges_size(&skipped) >= ranges_size(lost)); /* a lost message does not count as deleted */
+
     if (margin.start <= margin.end)
         ranges_add(&skipped, margin.start, margin.end);
     struct bytes ret = skipped_encode(&skipped);
@@ -174,12 +201,15 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
     if (last_seq > MSG_SEQ_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     assert(known_seq == 0 || last_seq - known_seq >= merge->options.seq_margin);
+
     put_gap(merge, channel, known_seq, last_seq);
     struct row_channel row = channel->row;
     row.last_seq = last_seq;
     row.skipped = encode_skipped(channel, (struct range){known_seq + 1, last_seq});
+
     assert_in_tests(row.deleted_count <= row.last_seq);
     assert_in_tests(row.edited_count <= row.last_seq - row.deleted_count);
+
     store_put_channel(merge->batch, slot, channel->name, &row);
     merge_add_hash(merge, row_channel_hash(slot, channel->name, &row));
     free((void *)row.skipped.data);
@@ -187,22 +217,28 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
     return merge_write_if_full(merge, why);
 }
 
-/* Afterwards, channel->merged->missing has the seqs of the lost messages. */
+/* Checks the messages of a channel, reports the lost ones, and writes the channel. Afterwards,
+ * channel->merged->missing has the seqs of the lost messages. */
 static enum err finish_channel(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                struct listed_channel *channel, struct why *why)
 {
     struct merged_channel *merged = channel->merged;
     assert(merged->found.count == 0); /* msg_merge_end_source has taken them out of `missing` */
+
     bool has_all = merged->missing.count == 0;
     if (has_all && !message_sum_is_equal(merged->written, channel->existing))
         return why_set(why, ERR_CORRUPT,
                        "the sources have different messages under the same seqs of channel %u/%.*s: leave out a data "
                        "directory that has run apart from its cluster",
                        channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
+
+    /* A message that another source knows as deleted is not lost. One that it knows as edited is lost, because only
+     * its replaced text is here. */
     ranges_subtract(&merged->missing, &merged->revoked);
     ranges_add_all(&merged->missing, merged->replaced.items, merged->replaced.count);
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
+
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
     if (is_unchanged) { /* its row and its deleted ranges must describe the messages that were written */
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
@@ -215,6 +251,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
 enum err channels_finish(struct msg_merge *merge, struct why *why)
 {
     assert(merge->undo != NULL || merge->result.returned == 0);
+
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     bool has_lost = false;
     enum err err = OK;
@@ -222,6 +259,7 @@ enum err channels_finish(struct msg_merge *merge, struct why *why)
         err = finish_channel(merge, snapshot, at, why);
         has_lost |= at->merged->missing.count > 0;
     }
+
     if (err == OK && has_lost)
         err = allow_retries(merge, snapshot, why);
     store_snapshot_free(merge->options.store, snapshot);

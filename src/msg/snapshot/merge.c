@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Builds a slot of a restored store from its sources, which come one after the other, the newest first.
+/* Builds a slot of a restored store from its sources, which come one after the other, the newest first.
  *
- * The first source "decides": all its rows are copied, except those about the nodes of the old cluster. Each later
- * source supplies only what the decider lacks, and says that it exists: messages in exactly that version, and the rows
- * that a differential backup leaves out. So a deleted message or a replaced text never reaches a file.
+ * The first source is the "decider": it says what exists. All its rows are copied, except those about the nodes of
+ * the old cluster. Each later source supplies only rows that exist according to the decider, but that the decider
+ * lacks: messages in exactly that version, and the rows that a differential backup leaves out. So a deleted message
+ * or a replaced text never reaches a file.
  *
  * Rows are copied as they are, with their running totals, so the order of the sources does not matter for them.
  * channels.c then checks each channel. Memory grows with the channels, deleted ranges and edits of the slot, but not
- * with the messages.
- */
+ * with the messages. */
 #include <stdlib.h>
 
 #include "msg/snapshot/merging.h"
@@ -49,6 +48,8 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 {
     if (channel->merged != NULL)
         return channel->merged;
+
+    /* At first, all messages that exist are missing. */
     channel->merged = arena_zero(&merge->arena, sizeof(*channel->merged));
     if (channel->existing.count > 0) {
         ranges_add(&channel->merged->missing, 1, channel->row.last_seq);
@@ -59,6 +60,7 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 
 /* ---- writing rows ---------------------------------------------------------------------------------- */
 
+/* Writes a message, and its rows in the ttl index and in the index of edited messages. */
 static void put_message(struct msg_merge *merge, const struct snapshot_row *row)
 {
     const struct store_row *is = &row->is;
@@ -66,6 +68,7 @@ static void put_message(struct msg_merge *merge, const struct snapshot_row *row)
     store_put_ttl(merge->batch, is->slot, is->channel, is->number, &is->message);
     if (is->message.edit.log_index != 0)
         store_put_edit(merge->batch, is->slot, is->channel, is->number, &is->message.edit);
+
     merge_add_hash(merge, row->hash);
     merge->result.messages++;
 }
@@ -80,6 +83,7 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
     /* An older source must not bring back the name of a forgotten channel. */
     assert(merge->source == merge->decider || is->channel.id.len == 0 ||
            catalog_find(merge->decider, is->channel) != NULL);
+
     if (is->family == STORE_DEDUP) {
         struct generation *generation = merge_find_generation(merge, is->number);
         if (generation == NULL)
@@ -87,6 +91,7 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
         generation->rows++;
         generation->digest = hash128_add(generation->digest, hash);
     }
+
     merge_add_hash(merge, hash);
     if (is->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, is->slot, &is->record); /* also writes its index rows */
@@ -109,11 +114,13 @@ static void supply_message(struct msg_merge *merge, struct listed_channel *chann
     assert(row->is.message.edit.log_index == listed_last_edit(channel, seq)); /* its text is not replaced */
     assert_in_tests(!ranges_has(&channel->merged->found, seq));
     assert_in_tests(channel->merged->written.count < channel->existing.count);
+
     ranges_add(&channel->merged->found, seq, seq);
     message_sum_add(&channel->merged->written, row->hash);
     put_message(merge, row);
 }
 
+/* Writes a message of the current source if the slot still lacks it in this version, or if an undo brings it back. */
 static enum err take_message(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     uint64_t seq = row->is.number;
@@ -124,6 +131,7 @@ static enum err take_message(struct msg_merge *merge, const struct snapshot_row 
         supply_message(merge, channel, row);
         return OK;
     }
+
     if (merge->undo == NULL || merge->source == merge->decider)
         return OK;
     enum err err = undo_admit(merge, row, &channel, why);
@@ -134,16 +142,16 @@ static enum err take_message(struct msg_merge *merge, const struct snapshot_row 
     return err;
 }
 
-/*
- * Notes the messages of a channel that the current source knows as deleted or edited, although the decider has them.
- * There are none unless the decider only seemed to be the newest: an old copy of a data directory that has run alone
- * has a higher term, and a slot that a backup repeats is newer than at its first attempt.
- */
+/* Adds to `revoked` the messages of a channel that the current source knows as deleted or edited, although the decider
+ * has them. channels.c removes them later. There are none unless the decider only seemed to be the newest source: an
+ * old copy of a data directory that has run alone has a higher term, and a slot that a backup repeats is newer than at
+ * its first attempt. */
 static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
     assert(merge->source != merge->decider);
     struct merged_channel *merged = merged_of(merge, channel);
     const struct listed_channel *other = catalog_find(merge->source, channel->name);
+
     struct ranges gone = {0};
     if (other != NULL)
         ranges_add_all(&gone, other->deleted.items, other->deleted.count);
@@ -153,6 +161,7 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
     for (size_t i = 0; i < gone.count && gone.items[i].start <= channel->row.last_seq; i++)
         ranges_add(&merged->revoked, gone.items[i].start, gone.items[i].end);
     ranges_done(&gone);
+
     for (uint32_t i = 0; other != NULL && i < other->edits_count; i++) {
         uint64_t seq = other->edits[i].seq;
         if (listed_has_message(channel, seq) && other->edits[i].log_index > listed_last_edit(channel, seq)) {
@@ -174,12 +183,14 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
     struct reader reader = reader_of(value);
     bool is_about_nodes = key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE ||
                           key == STORE_SLOT_PURGED_EVERYWHERE || key == STORE_SLOT_ERASED_EVERYWHERE;
+
     if (key == STORE_SLOT_FLOOR && !floor_decode(value, &merge->state.floor))
         return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
     if (key == STORE_SLOT_FLOOR) {
         merge->state.floor.kept_count = 0; /* put_row counts the records that are really there */
         return OK;
     }
+
     if (key == STORE_SLOT_NAME_KEY)
         merge->state.name_key = reader_le64(&reader);
     if (key == STORE_SLOT_SEQ_BASE)
@@ -189,11 +200,13 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
     return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(slot, value, &merge->state, why) : OK;
 }
 
+/* Copies a row of the decider's catalog. Channel rows are written at the end, by channels.c. */
 static enum err take_decided(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
     if (row->is.family == STORE_SLOTS)
         return take_value(merge, row, why);
+
     bool is_about_nodes = row->is.family == STORE_USERS && row->is.kind == STORE_USERS_PROOF;
     if (row->is.family != STORE_CHANNELS && !is_about_nodes)
         put_row(merge, row);
@@ -202,6 +215,7 @@ static enum err take_decided(struct msg_merge *merge, const struct snapshot_row 
 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
+/* Copies a dedup row of an older source, if the decider has left it out: it is old, and its message is unchanged. */
 static enum err take_dedup_row(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     const struct store_row *is = &row->is;
@@ -211,11 +225,14 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct snapshot_ro
         channel != NULL && listed_has_message(channel, is->dedup.seq) && listed_last_edit(channel, is->dedup.seq) == 0;
     if (is->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
+
+    /* Several sources can have the row, and the digest must count it only once. */
     enum err err = ERR_NOT_FOUND;
     if (merge->may_repeat_rows)
         err = store_get_dedup(merge->options.store, NULL, is->slot, is->number, is->channel, is->dedup_id, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
+
     put_row(merge, row);
     merge->has_supplied_rows = true;
     return OK;
@@ -228,7 +245,7 @@ static bool is_same_channel(struct msg_merge *merge, struct channel name)
     return now != NULL && then != NULL && now->row.number == then->row.number;
 }
 
-/* If the channel was forgotten after this source, a newer one has the record without the name. */
+/* Copies a delete record of an older source, if the decider has left it out and the floor has not passed it. */
 static enum err take_record(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     const struct store_row *is = &row->is;
@@ -240,11 +257,13 @@ static enum err take_record(struct msg_merge *merge, const struct snapshot_row *
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
+    /* If the channel was forgotten after this source, a newer source has the record without the name. */
     if (is->channel.id.len == 0 || is_same_channel(merge, is->channel))
         put_row(merge, row);
     return OK;
 }
 
+/* Copies a job of an older source, if the decider has left it out and it has not expired. */
 static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->is.delete_job;
@@ -270,12 +289,14 @@ static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row
 
 /* ---- sources --------------------------------------------------------------------------------------- */
 
+/* Handles one row of the current source. A row_visitor. */
 static enum err take_row(void *arg, const struct snapshot_row *row, struct why *why)
 {
     struct msg_merge *merge = arg;
     enum err err = OK;
     if (row->is_edit)
         return OK; /* put_message writes the index of edited messages */
+
     if (row->is.family == STORE_MESSAGES)
         err = take_message(merge, row, why);
     else if (merge->source == merge->decider)
@@ -311,7 +332,8 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
     return merge->source->is_complete;
 }
 
-/* has_catalog: the source has given all its rows but the messages. */
+/* Ends a source other than the decider. is_whole: it has given all its rows. has_catalog: it has given at least all
+ * rows but the messages. */
 static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
     const struct snapshot_scope *scope = &merge->source->scope;
@@ -320,6 +342,9 @@ static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalo
             revoke_messages(merge, channel);
 
     merge->may_repeat_rows = merge->has_supplied_rows;
+
+    /* The source has the old rows from its own `since` on. They help only if no gap lies between it and the newer
+     * sources. */
     if (has_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
     msg_catalog_free(merge->source);
@@ -337,6 +362,7 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_cou
         ranges_subtract(&merged->missing, &merged->found);
         ranges_done(&merged->found);
     }
+
     if (merge->source != merge->decider)
         end_supplier(merge, is_whole, is_whole || (counts == NULL && merge->source->is_complete));
     merge->source = NULL;
@@ -351,6 +377,7 @@ bool msg_merge_needs_source(const struct msg_merge *merge)
 {
     if (merge->decider == NULL || merge->complete_after > 0)
         return true;
+
     for (const struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->merged->missing.count > 0)
             return true;
@@ -367,6 +394,7 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
     merge->batch = store_batch_new(options->store);
     store_value_init(&merge->value);
     arena_init(&merge->arena);
+
     merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
     if (options->undo != NULL)
         merge->undo = undo_new(options->undo, options->slot);
@@ -386,8 +414,10 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     assert(merge->source == NULL);
     assert(merge->decider == NULL || applied.index > merge->decider->scope.index); /* message ids are not used again */
     uint32_t slot = merge->options.slot;
+
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
+
     merge->state.seq_base += merge->options.seq_margin;
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
@@ -429,6 +459,7 @@ void msg_merge_free(struct msg_merge *merge)
 {
     if (merge == NULL)
         return;
+
     if (merge->decider != NULL)
         free_merged(merge->decider);
     if (merge->source != merge->decider)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: the state of a merge, which merge.c, channels.c and the undo share. Thread: as
- * msg/snapshot.h. */
+/* Private header of src/msg/snapshot: the state of a merge, which merge.c, channels.c and the undo share. A merge
+ * builds a slot from several "sources": backups or data directories. The first source, the "decider", says what
+ * exists. Thread: as msg/snapshot.h. */
 #ifndef MSG_SNAPSHOT_MERGING_H
 #define MSG_SNAPSHOT_MERGING_H
 
@@ -25,8 +26,8 @@ struct msg_merge {
     struct msg_catalog *decider; /* owned; NULL: there was no source yet */
     struct msg_catalog *source;  /* the current one; owned, unless it is the decider */
     struct arena arena;          /* owned; the merged channels */
-    /* Of the dedup rows, delete records and jobs that a differential decider leaves out, all are written that have last
-     * changed above this log index. */
+    /* A differential backup leaves out old dedup rows, delete records and jobs. Those that last changed above this
+     * log index are all written; 0: nothing is missing. */
     uint64_t complete_after;
     /* Whether any source has supplied dedup rows, and whether one before the current source has. */
     bool has_supplied_rows, may_repeat_rows;

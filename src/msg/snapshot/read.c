@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads the rows of a slot for a backup, in sections. It uses the snapshot and the chunks of an install's source.
+/* Reads the rows of a slot for a backup, in sections. It shares the RocksDB snapshot and the chunks with the sending
+ * side of an install (struct msg_source).
  *
- * Sends do not write the row of their channel, so each channel row is first brought up to its last message. All other
- * rows are sent as they are stored. The hashes of the rows of a full backup are checked against the slot's digest.
+ * Sends do not write the row of their channel, so each channel row is first brought up to its last message. All
+ * other rows are sent as they are stored. The hashes of the rows of a full backup are checked against the slot's
+ * digest.
  *
- * A differential backup has all channels, deleted ranges, edits and users, so it never depends on an older source to know
- * which messages and names are gone. It leaves out only rows that an older source may supply: see has_record, has_dedup_row
- * and find_jobs. It also leaves out the proofs of purges, for which a restore has no use.
- */
+ * A differential backup has all channels, deleted ranges, edits and users, so it never depends on an older source to
+ * know which messages and names are gone. It leaves out only rows that an older source may supply: see has_record,
+ * has_dedup_row and find_jobs. It also leaves out the proofs of purges, for which a restore has no use. */
 #include <stdlib.h>
 
 #include "msg/apply/jobs.h"
@@ -51,16 +51,20 @@ struct msg_snapshot {
     struct chunk_out chunk;     /* owned */
     struct buf ranges;          /* owned; memory for a decoded delete record */
     struct hash128 digest;      /* for a full backup: of the stored rows so far */
-    /* Owned; at the first message of the next channel. It is open only during a call, and may be NULL. */
+
+    /* An iterator at the first message of the next channel (pass_messages). Owned. It is open only during a call,
+     * and may be NULL. */
     struct store_raw *ahead;
     struct buf last_key, last_value; /* owned; the last message that it has passed */
+
     /* For a differential backup: */
     struct arena arena;  /* owned; the changed channels */
     struct map *by_name; /* owned; name_key_of -> struct changed_channel */
     struct changed_channel *changed, **last_changed;
     struct changed_channel *sending; /* the channel whose messages come next */
     size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
-    /* The numbers of the channels whose records may have lost their name after `since`. Owned; the values mean nothing. */
+    /* The numbers of the channels whose delete records may have lost their name after `since`. Owned; the values
+     * mean nothing. */
     struct map *renamed;
     struct ranges jobs; /* owned; the log indexes of the jobs to send. The cursor has the last one sent */
 };
@@ -100,7 +104,7 @@ bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor)
 
 bool snapshot_has_job(uint64_t since, const struct row_delete_job *job)
 {
-    /* An undo needs the held ones before it reads the full backup. */
+    /* An undo needs the held jobs before it reads the full backup. */
     bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
     return is_open || job->changed_index > since;
 }
@@ -118,6 +122,7 @@ static enum err find_jobs(struct msg_snapshot *snapshot, struct why *why)
     uint64_t since = snapshot_leaves_out_jobs(snapshot->since, source->state.floor) ? snapshot->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
+
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
         err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &snapshot->jobs);
@@ -142,13 +147,15 @@ static enum err find_forgotten(struct msg_snapshot *snapshot, struct why *why)
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* An older record is left out, unless an older source may have it with the name of a channel that it has lost since. */
+/* Whether a differential backup has this delete record. It leaves out a record from before `since`, unless the
+ * record may have lost its channel's name since then. An older source would still have that name. */
 static bool has_record(const struct msg_snapshot *snapshot, const struct row_delete_record *record)
 {
     return record->log_index > snapshot->since ||
            (record->channel.id.len == 0 && map_find_u64(snapshot->renamed, record->trace.number) != NULL);
 }
 
+/* Adds the next jobs of a differential backup to the chunk, until it is full. */
 static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
 {
     struct msg_source *source = snapshot->source;
@@ -161,6 +168,7 @@ static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
                                             &row.delete_job);
         if (err != OK)
             return source_fault(source, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "delete jobs", why);
+
         if (!source_add_row(writer, &row))
             break;
         writer->at.number = log_index;
@@ -189,6 +197,8 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struc
     enum err err = msg_source_open(msg, slot, &source, why);
     if (err != OK)
         return err;
+
+    /* While an install runs, the rows of the slot are incomplete. */
     err = store_get_slot_value(source->store, source->snapshot, slot, STORE_SLOT_INSTALLING, &source->value, &marker);
     if (err == OK)
         err = why_set(why, ERR_UNREADY, "the replica of slot %u is being replaced", slot);
@@ -212,6 +222,7 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struc
     snapshot->writer.chunk = &snapshot->chunk;
     snapshot->writer.max_rows = WIRE_CHUNK_ROWS_MAX;
     snapshot->writer.max_bytes = WIRE_CHUNK_SOFT_BYTES;
+
     arena_init(&snapshot->arena);
     snapshot->by_name = map_new();
     snapshot->last_changed = &snapshot->changed;
@@ -278,6 +289,7 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
 
     if (rows.row->deleted_count > 0) /* a FORGET may have stopped halfway */
         map_put_u64(snapshot->renamed, rows.row->number, snapshot);
+
     struct changed_channel *channel = *snapshot->last_changed = arena_alloc(&snapshot->arena, sizeof(*channel));
     *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&snapshot->arena, rows.channel.id)},
                                         .appended = {first, rows.row->last_seq}};
@@ -293,17 +305,20 @@ static enum err close_ahead(struct msg_snapshot *snapshot)
     return err;
 }
 
-/* Steps over the messages of the next channel, and keeps the last one. Returns false if it has too many, or after an
- * error. */
+/* Steps over the messages of the next channel, and keeps the last one in last_key and last_value. Returns false if
+ * the channel has too many messages for that, or after an error. */
 static bool pass_messages(struct msg_snapshot *snapshot, struct channel_rows rows)
 {
     bool has_row = true;
+
+    /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. */
     if (snapshot->ahead == NULL) {
         store_message_key(rows.slot, rows.channel, rows.row->last_seq, &snapshot->last_key);
         const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&snapshot->last_key)};
         snapshot->ahead = store_raw_open(rows.store, rows.snapshot, &range);
         has_row = store_raw_next(snapshot->ahead);
     }
+
     buf_clear(&snapshot->last_key);
     for (uint32_t steps = 0; has_row && steps < STEPS_PER_SEARCH; steps++) {
         struct channel channel;
@@ -312,17 +327,20 @@ static bool pass_messages(struct msg_snapshot *snapshot, struct channel_rows row
             break;
         if (!channel_is_equal(channel, rows.channel))
             return true;
+
         buf_clear(&snapshot->last_key);
         buf_clear(&snapshot->last_value);
         buf_append_bytes(&snapshot->last_key, store_raw_key(snapshot->ahead));
         buf_append_bytes(&snapshot->last_value, store_raw_value(snapshot->ahead));
         has_row = store_raw_next(snapshot->ahead);
     }
+
+    /* The loop has ended without reaching another channel. That is a success only if the slot has no more messages. */
     return close_ahead(snapshot) == OK && !has_row;
 }
 
-/* As rows_find_newest, for one channel after the other. Most channels are short, and one iterator passes them much faster
- * than a search in each. */
+/* Like rows_find_newest, but must be called for the channels in the order of their keys. Most channels are short,
+ * and one iterator passes them much faster than a search in each. */
 static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows rows, struct found_message *ret)
 {
     struct store_row last;
@@ -330,6 +348,7 @@ static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows r
         return rows_find_newest(rows, &snapshot->source->value, ret);
     if (snapshot->last_key.len == 0)
         return ERR_NOT_FOUND;
+
     enum err err =
         store_row_decode(STORE_MESSAGES, buf_bytes(&snapshot->last_key), buf_bytes(&snapshot->last_value), NULL, &last);
     if (err != OK)
@@ -338,11 +357,13 @@ static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows r
     return last.number > rows.row->last_seq ? OK : ERR_NOT_FOUND;
 }
 
+/* Adds a channel row to the chunk, with the seq, the time and the totals of the channel's last message. */
 static enum err add_channel(struct msg_snapshot *snapshot, const struct store_row *stored, struct why *why)
 {
     struct msg_source *source = snapshot->source;
     struct store_row row = *stored;
     const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
+
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
     enum err err = find_newest(snapshot, rows, &last);
@@ -354,19 +375,22 @@ static enum err add_channel(struct msg_snapshot *snapshot, const struct store_ro
         row.channel_row.totals_at_last = last.totals;
         last_index = message_id_log_index(last.message_id);
     }
+
     if (!source_add_row(&snapshot->writer, &row))
         return OK;
     if (snapshot->since != 0)
         return note_channel(snapshot, rows, last_index, why);
-    /* count_rows adds the hash of the row as it is sent */
+
+    /* count_rows will add the hash of the row as it is sent, but the slot's digest has that of the stored row. */
     snapshot->digest = hash128_add(snapshot->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
 }
 
 /* ---- the rows of a differential backup --------------------------------------------------------------- */
 
-/* A dedup row is left out if its message is: an older source has both or neither. The row of a deleted or edited
- * message stays, so that a retry does not store the old text again, whichever other sources a restore has. */
+/* Whether a differential backup has this dedup row. It leaves the row out if it leaves out its message: an older
+ * source has both or neither. The row of a deleted or edited message stays, so that a retry does not store the old
+ * text again, whichever other sources a restore has. */
 static bool has_dedup_row(const struct msg_snapshot *snapshot, const struct store_row *row)
 {
     if (row->dedup.log_index > snapshot->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
@@ -383,15 +407,18 @@ static void note_change(struct msg_snapshot *snapshot, const struct snapshot_row
     uint64_t seq = row->is.number;
     if (channel == NULL) /* the pseudonym of a forgotten channel */
         return;
+
     if (!row->is_edit) {
         ranges_add(&channel->deleted, seq, MAX(seq, row->is.deleted.end));
         return;
     }
+
     ranges_add(&channel->edited, seq, seq);
     if (row->is.message.edit.log_index > snapshot->since)
         ranges_add(&channel->to_send, seq, seq);
 }
 
+/* Adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the seq in the cursor. */
 static enum err add_range(struct msg_snapshot *snapshot, struct channel channel, struct range seqs, struct why *why)
 {
     struct msg_source *source = snapshot->source;
@@ -410,10 +437,12 @@ static enum err add_range(struct msg_snapshot *snapshot, struct channel channel,
             break;
         writer->at.number = row.number;
     }
+
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "messages", why);
 }
 
+/* Adds the messages of a differential backup to the chunk, until it is full. */
 static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *why)
 {
     assert(snapshot->since != 0);
@@ -426,6 +455,7 @@ static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *
             if (err != OK || snapshot->writer.is_full)
                 return err;
         }
+
         snapshot->sending_range = 0;
         snapshot->writer.at.number = 0;
     }
@@ -454,26 +484,32 @@ static enum err add_row(struct msg_snapshot *snapshot, struct chunk_row raw, str
         else
             note_change(snapshot, &row);
     }
+
     assert(is_kept || snapshot->since != 0); /* a full backup has all rows */
     if (is_kept)
         (void)source_add(&snapshot->writer, (enum store_family)raw.family, raw.key, raw.value);
     return OK;
 }
 
+/* Adds the next rows of a family to the chunk, until it is full. Continues after the key in the cursor. */
 static enum err add_family(struct msg_snapshot *snapshot, enum store_family family, struct why *why)
 {
     struct msg_source *source = snapshot->source;
     struct chunk_writer *writer = &snapshot->writer;
     const struct store_raw_range range = {family, source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+
     enum err err = OK;
     for (uint32_t scanned = 1; !writer->is_full && store_raw_next(raw); scanned++) {
         err = add_row(snapshot, (struct chunk_row){(uint8_t)family, store_raw_key(raw), store_raw_value(raw)}, why);
         if (err != OK || writer->is_full)
             break;
+
+        /* The cursor moves only past rows that are done, so a row that did not fit comes first in the next chunk. */
         cursor_set_key(&writer->at, store_raw_key(raw));
         writer->is_full = scanned == SCANNED_MAX;
     }
+
     (void)close_ahead(snapshot); /* it is at a row, so it has had no error */
     enum err done = store_raw_done(raw);
     return err != OK || done == OK ? err : source_fault(source, done, "rows", why);
@@ -485,6 +521,7 @@ static enum err add_section(struct msg_snapshot *snapshot, struct why *why)
     static const enum store_family families[SECTIONS] = {
         [SECTION_CHANNELS] = STORE_CHANNELS, [SECTION_DELETED] = STORE_DELETED, [SECTION_RECORDS] = STORE_DELETE_LOG,
         [SECTION_EDITS] = STORE_INDEXES,     [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
+
     if (snapshot->section == SECTION_VALUES)
         return source_add_values(&snapshot->writer, why);
     if (snapshot->section == SECTION_JOBS)
@@ -503,6 +540,7 @@ static enum err count_rows(struct msg_snapshot *snapshot, struct why *why)
         snapshot_row_count(&row.raw, &snapshot->info.counts);
         if (snapshot->since != 0)
             continue;
+
         enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
         if (err != OK)
             return err;
@@ -518,12 +556,15 @@ enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows
     buf_clear(&snapshot->chunk.rows);
     snapshot->chunk.head.rows.count = 0;
     writer->is_full = false;
+
     while (snapshot->section < SECTIONS) {
         enum err err = add_section(snapshot, why);
         if (err != OK)
             return err;
         if (writer->is_full)
             break;
+
+        /* The section is complete. Move the cursor to the start of the next one. */
         snapshot->section++;
         snapshot->sending = snapshot->changed;
         writer->at.number = 0;
@@ -532,11 +573,15 @@ enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows
             skip_to_user_rows(snapshot);
     }
     assert(snapshot->ahead == NULL); /* no iterator stays open between two calls */
+
     enum err err = count_rows(snapshot, why);
     if (err != OK)
         return err;
+
     *ret_rows = buf_bytes(&snapshot->chunk.rows);
     *ret_is_last = snapshot->section == SECTIONS;
+
+    /* A damaged replica must not produce a backup that looks valid. */
     bool has_all_rows = *ret_is_last && snapshot->since == 0;
     if (has_all_rows && !hash128_is_equal(snapshot->digest, snapshot->source->applied.digest))
         return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", snapshot->source->slot);

@@ -13,8 +13,10 @@ enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf
         err = store_edit_decode(slot, raw->key, raw->value, &row->is);
     else
         err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->is);
+
     if (err != OK)
         return why_set(why, err, "cannot decode a row of slot %u: %s", slot, err_sentence(err));
+
     if (row->is.slot != slot)
         return why_set(why, ERR_CORRUPT, "slot %u has a row of slot %u", slot, row->is.slot);
     return OK;
@@ -41,6 +43,7 @@ void ranges_subtract(struct ranges *ranges, const struct ranges *other)
     struct ranges rest = {0};
     size_t at = 0;
     for (size_t i = 0; i < ranges->count; i++) {
+        /* Cut out the ranges of `other` that end before this one does. */
         struct range range = ranges->items[i];
         while (at < other->count && other->items[at].end < range.end) {
             struct range cut = other->items[at++];
@@ -48,11 +51,15 @@ void ranges_subtract(struct ranges *ranges, const struct ranges *other)
                 ranges_add(&rest, range.start, cut.start - 1);
             range.start = MAX(range.start, cut.end + 1);
         }
+
+        /* The next range of `other` may cover the end of this one. It is not passed, because it may cover later ones
+         * too. */
         if (at == other->count)
             ranges_add(&rest, range.start, range.end);
         else if (other->items[at].start > range.start)
             ranges_add(&rest, range.start, MIN(range.end, other->items[at].start - 1));
     }
+
     ranges_done(ranges);
     *ranges = rest;
 }

@@ -13,6 +13,8 @@
 #include "wire/chunk.h"
 
 /* ---- rows.c ---------------------------------------------------------------------------------------- */
+
+/* A row of a backup, both encoded and decoded. */
 struct snapshot_row {
     struct chunk_row raw;
     struct store_row is; /* decoded */
@@ -41,18 +43,21 @@ uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
 /* ---- read.c ---------------------------------------------------------------------------------------- */
 /* Returns the hash that the row adds to the digest of its slot. */
 struct hash128 row_hash(const struct store_row *row);
-/* Whether a backup since this log index leaves out any jobs. If the floor has passed that index, it has them all. An older
- * source could otherwise supply a job that has changed and then expired. */
+/* Whether a differential backup since this log index leaves out any jobs. If the floor has passed that index, the
+ * backup has all jobs. An older source could otherwise supply a job that has changed and then expired. */
 bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor);
 /* Whether a backup that leaves out jobs has this one. */
 bool snapshot_has_job(uint64_t since, const struct row_delete_job *job);
 
 /* ---- catalog.c ------------------------------------------------------------------------------------- */
+
+/* The number and the hash of some messages. */
 struct message_sum {
     uint64_t count;
     struct hash128 hash; /* the sum of their row_message_hash */
 };
 
+/* What the catalog of a source says about one channel. */
 struct listed_channel {
     struct listed_channel *next;
     struct channel name;
@@ -68,6 +73,7 @@ struct listed_channel {
     struct merged_channel *merged; /* borrowed; what a merge has written of it (merging.h) */
 };
 
+/* The catalog of one source in memory: which channels and messages exist, and in which versions. */
 struct msg_catalog {
     struct snapshot_scope scope;
     bool is_complete; /* the messages have begun */
@@ -88,6 +94,8 @@ struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel 
 /* Adds a copy of a channel that the catalog does not have. */
 struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
                                            const struct row_channel *row);
+
+/* Whether the channel has a message with this seq that is not deleted. */
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq);
 /* Returns the log index of the last edit of a message; 0: none. */
 uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq);

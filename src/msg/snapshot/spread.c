@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Gives all slots of a restored store the state that must be the same in each of them: jobs and the users that they
+/* Gives all slots of a restored store the state that must be the same in each of them: jobs and the users that they
  * block, the retention rules and legal holds, and the seq base (STORE_SLOT_SEQ_BASE).
  *
- * The slots of a snapshot are read at different times, so a change can be in some slots and not yet in others. These
+ * The slots of a backup are read at different times, so a change can be in some slots and not yet in others. These
  * changes are all monotonic: a job begins and may be cancelled, a block ends, a revision rises. So the most advanced
- * state in any slot is the newest. A first pass finds it, and a second pass writes it.
- */
+ * state in any slot is the newest. A first pass finds it, and a second pass writes it. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -14,6 +12,7 @@
 #include "msg/snapshot.h"
 #include "store/jobs.h"
 
+/* What all slots together know about one job. */
 struct spread_job {
     struct spread_job *next;
     struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
@@ -44,6 +43,7 @@ static bool has_selection(const struct row_delete_job *row)
     return (row->selection.withheld & ~(row->blocks ? SELECTION_FROM_UID : 0)) == 0;
 }
 
+/* First pass: merges one slot's row of a job into what is known about the job. */
 static void note_job(struct spread *spread, const struct row_delete_job *row)
 {
     struct spread_job *job = map_find(spread->by_id, row->job);
@@ -54,10 +54,12 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
         spread->last_job = &job->next;
         map_put(spread->by_id, row->job, job);
     }
+
     if (is_new || (has_selection(row) && !has_selection(&job->row))) {
         job->row = *row;
         job_keep(&spread->arena, &job->row);
     }
+
     job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
     job->blocks &= row->blocks;
 }
@@ -74,10 +76,12 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
         ret->rows[ret->count] = *store_iter_delete_job(iter);
         job_keep(arena, &ret->rows[ret->count++]);
     }
+
     enum err err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", slot);
 }
 
+/* First pass: notes the seq base, the rules and the jobs of a slot. */
 static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
 {
     struct slot_state state;
@@ -86,23 +90,31 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
     enum err err = slot_read_state(spread->store, NULL, slot, &state, why);
     if (err == OK)
         err = rules_read(spread->store, NULL, slot, scratch, &rules, why);
+
+    /* Rules that are newer than all before are read again, into the arena that outlives this slot. */
     if (err == OK && rules.revision > spread->rules.revision)
         err = rules_read(spread->store, NULL, slot, &spread->arena, &spread->rules, why);
+
     if (err == OK)
         err = read_jobs(spread->store, slot, scratch, &jobs, why);
     if (err != OK)
         return err;
+
     spread->result.seq_base = MAX(spread->result.seq_base, state.seq_base);
     for (uint32_t i = 0; i < jobs.count; i++)
         note_job(spread, &jobs.rows[i]);
     return OK;
 }
 
+/* Writes the row of a job, and updates the digest. old: the row that it replaces, or NULL. */
 static void put_job(struct spread *spread, const struct row_delete_job *old, struct row_delete_job row)
 {
     /* An ended job does not run again, and a block that was lifted does not return. */
     assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
     assert_in_tests(old == NULL || old->blocks || !row.blocks);
+
+    /* Each write gets a log index of its own, as if a command had made it. A new job's row has that index as its
+     * key. */
     struct hash128 *digest = &spread->applied.digest;
     row.changed_index = ++spread->applied.index;
     row.changed_ms = spread->now_ms;
@@ -110,11 +122,13 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
         row.log_index = row.changed_index;
     else
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
+
     if (row.state != DELETE_JOB_RUNNING) {
         row.ended_index = row.ended_index != 0 ? row.ended_index : row.changed_index;
         row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
         job_withhold(&row);
     }
+
     *digest = hash128_add(*digest, row_delete_job_hash(spread->slot, &row));
     store_put_delete_job(spread->batch, spread->slot, old, &row);
 }
@@ -131,10 +145,8 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
         put_job(spread, old, row);
 }
 
-/*
- * Begins a job in a slot that was read before the job reached it. If no slot has the selection any more, the job cannot
- * run. It is then recorded as cancelled, so that it gets no certificate.
- */
+/* Begins a job in a slot that was read before the job reached it. If no slot has the selection any more, the job
+ * cannot run. It is then recorded as cancelled, so that it gets no certificate of erasure. */
 static void begin_job(struct spread *spread, struct spread_job *job)
 {
     bool runs = has_selection(&job->row) && !job->is_cancelled;
@@ -149,12 +161,15 @@ static void begin_job(struct spread *spread, struct spread_job *job)
     if (runs)
         row.selection.withheld = 0;
     put_job(spread, NULL, row);
+
+    /* Count each job that the restore has to cancel once, not once in each slot. */
     if (!runs && !job->is_cancelled && !job->is_reported) {
         job->is_reported = true;
         spread->result.jobs_cancelled++;
     }
 }
 
+/* Replaces a value of the current slot, and updates the digest. */
 static enum err put_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
 {
     struct store_value value;
@@ -162,9 +177,11 @@ static enum err put_value(struct spread *spread, enum store_slot_key key, const 
     struct hash128 *digest = &spread->applied.digest;
     store_value_init(&value);
     enum err err = store_get_slot_value(spread->store, NULL, spread->slot, key, &value, &old);
+
     *digest = hash128_sub(*digest, msg_slot_value_hash(spread->slot, key, old));
     *digest = hash128_add(*digest, msg_slot_value_hash(spread->slot, key, buf_bytes(new)));
     store_put_slot_value(spread->batch, spread->slot, key, buf_bytes(new));
+
     store_value_done(&value);
     return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a value of slot %u", spread->slot);
 }
@@ -174,6 +191,7 @@ static enum err put_values(struct spread *spread, struct why *why)
     struct buf value = BUF_INIT;
     buf_put_le64(&value, spread->result.seq_base);
     enum err err = put_value(spread, STORE_SLOT_SEQ_BASE, &value, why);
+
     if (err == OK && spread->rules.revision != 0) {
         buf_clear(&value);
         retention_rules_encode(&spread->rules, &value);
@@ -183,6 +201,7 @@ static enum err put_values(struct spread *spread, struct why *why)
     return err;
 }
 
+/* Second pass: writes the newest state to the current slot. known_ms: as in msg_spread. */
 static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
 {
     struct job_rows jobs;
@@ -194,24 +213,31 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         err = put_values(spread, why);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < jobs.count; i++) {
         struct spread_job *job = map_find(spread->by_id, jobs.rows[i].job);
         assert_in_tests(job != NULL); /* the first pass has read the same rows */
         job->seen_slot = spread->slot + 1;
         update_job(spread, job, &jobs.rows[i]);
     }
+
+    /* Begin the jobs that this slot lacks, if it was read so early that they may not have reached it. Otherwise they
+     * have ended here, and their rows were removed (MSG_JOB_BEGINS_WITHIN_MS). */
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
         bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
         if (job->seen_slot != spread->slot + 1 && is_early)
             begin_job(spread, job);
     }
+
     if (spread->jobs != NULL) /* write a purge marker: a job's certificate of erasure needs a purge in each slot */
         store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){spread->applied.index, spread->now_ms});
+
     store_put_applied(spread->batch, spread->slot, &spread->applied);
     return store_write(spread->store, spread->batch, false, why);
 }
 
+/* Checks that a hold with this name can be added. */
 static enum err check_hold(const struct holds *holds, struct bytes name, struct why *why)
 {
     bool exists;
@@ -270,21 +296,28 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
     spread.last_job = &spread.jobs;
     arena_init(&spread.arena);
     arena_init(&scratch);
+
+    /* First pass: find the newest state. */
     for (uint32_t slot = 0; err == OK && slot < slot_count; slot++) {
         err = note_slot(&spread, slot, &scratch, why);
         arena_clear(&scratch);
     }
+
     /* The restore may have lost the last messages of a channel, which would then seem idle. So the retention limit
      * max_idle counts from now. */
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);
+
     if (err == OK && hold.len > 0)
         err = add_hold(&spread, hold, why);
+
+    /* Second pass: write it to each slot. */
     for (; err == OK && spread.slot < slot_count; spread.slot++) {
         err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
         arena_clear(&scratch);
     }
+
     *ret = spread.result;
     store_batch_free(spread.batch);
     map_free(spread.by_id, NULL);

@@ -10,8 +10,8 @@
  * 4. It was not edited after that source.
  * 5. If an undone job has forgotten its channel, the seal of that name does not cover it (store/forgotten.h).
  *
- * The sources come newest first, and the first one that has a message decides about it. Each message that an undone record
- * has removed either returns, or is reported with the reason why not.
+ * The sources come newest first, and the first one that has a message decides about it. Each message that an undone
+ * record has removed either returns, or is reported with the reason why not.
  */
 #include <stdlib.h>
 
@@ -61,8 +61,9 @@ void undo_free(struct undo *undo)
 
 /* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
 
-/* Adds an empty channel with the name of a forgotten one. It has no retention limits, because those of the old source may
- * have been lifted since. It has a new number, because the records that stay say that the old number is forgotten. */
+/* Adds an empty channel with the name of a forgotten one. It has no retention limits, because those of the old source
+ * may have been lifted since. It has a new number, because the records that stay say that the old number is
+ * forgotten. */
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old)
 {
@@ -72,21 +73,23 @@ static struct listed_channel *add_successor(struct msg_merge *merge, const struc
     return catalog_add_channel(merge->decider, old->name, &row);
 }
 
-/* Makes the seqs of the forgotten channel deleted seqs of its successor, which has skipped them or has none yet. */
+/* Makes the seqs of the forgotten channel deleted seqs of its successor, the channel that has its name in the
+ * restored store. The successor has skipped these seqs, or has used none yet. */
 static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old)
 {
     struct listed_channel *successor = channel->successor;
     struct row_channel *row = &successor->row;
     uint64_t last_seq = channel->forgotten.last_seq;
     if (row->last_seq == 0) {
-        /* What was imported after the old source is unknown. So all earlier times count as imported, as they do whenever
-         * a forgotten name is used again. */
+        /* What was imported after the old source is unknown. So all earlier times count as imported, as they do
+         * whenever a forgotten name is used again. */
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
         row->import_position = (struct import_position){channel->forgotten.time_ms, 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
+    /* Among the old seqs, only those that the old channel had skipped stay skipped. */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
@@ -98,13 +101,15 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
         if (range.start <= range.end && range.end <= last_seq)
             ranges_add(&skipped, range.start, range.end);
     }
+
     struct bytes encoded = skipped_encode(&skipped);
     row->skipped = arena_copy(&merge->arena, encoded);
     free((void *)encoded.data);
     ranges_done(&skipped);
 }
 
-/* Reads the time of the successor's first message. Its messages are all from newer sources, and so are written. */
+/* Sets channel->latest_ms to the time of the successor's first message. Its messages are all from newer sources, and
+ * so are already written. */
 static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
 {
     struct store_iter *iter = store_iter_messages(merge->options.store, NULL, merge->options.slot, channel->name,
@@ -113,8 +118,9 @@ static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *c
     return merge_fault(merge, store_iter_done(iter), why);
 }
 
-/* Sets *ret to whether a message of a forgotten channel may return. It may not if the name was used and forgotten again: the
- * records of that channel have no name, so what they have asked for is unknown. */
+/* Sets *ret to whether a message of a forgotten channel may return. It may not if the seal of the name covers it
+ * (store/forgotten.h). Nor may it if the name was used and forgotten again: the records of that channel have no
+ * name, so what they have asked for is unknown. */
 static enum err check_seal(struct msg_merge *merge, const struct undone_channel *channel,
                            const struct snapshot_row *message, bool *ret, struct why *why)
 {
@@ -122,6 +128,7 @@ static enum err check_seal(struct msg_merge *merge, const struct undone_channel 
     struct forgotten name;
     enum err err = store_get_forgotten(merge->options.store, NULL, merge->options.slot,
                                        pseudonym_of(channel->name, merge->state.name_key, &space), &name);
+
     bool is_sealed = message->is.number <= name.sealed_seq || message->is.message.timestamp_ms < name.sealed_ms;
     *ret = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq && !is_sealed;
     return merge_fault(merge, err, why);
@@ -138,12 +145,14 @@ static enum err take_successor(struct msg_merge *merge, struct undone_channel *c
     return read_latest_ms(merge, channel, why);
 }
 
-/* Sets *ret to the channel of the result that can take a message, or to NULL if there is none. */
+/* Sets *ret to the restored channel that can take a message back, or to NULL if there is none. */
 static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
                             struct listed_channel **ret, struct why *why)
 {
     struct listed_channel *target = catalog_find(merge->decider, message->is.channel);
     enum err err = OK;
+
+    /* If the message's channel was forgotten, the message can return only into a successor. */
     if (target == NULL || target->row.number != channel->number) {
         bool may_return = false;
         err = check_seal(merge, channel, message, &may_return, why);
@@ -153,12 +162,14 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
         target = may_return && is_in_order ? channel->successor : NULL;
     }
 
+    /* A message can return only to a seq that is deleted. */
     *ret = target != NULL && ranges_has(&target->deleted, message->is.number) ? target : NULL;
     return err;
 }
 
 /* ---- the messages of a source ---------------------------------------------------------------------- */
 
+/* Sets *ret to what the undo knows about a user in a channel. The first call reads the user's row. */
 static enum err find_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
                             struct sender **ret, struct why *why)
 {
@@ -188,7 +199,8 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
 }
 
-/* Counts messages that stay deleted. cause: the log index of the delete or job in `kept`, or 0. */
+/* Counts messages that stay deleted, in one item for each channel, reason and cause. cause: the log index of the
+ * delete or job in `kept`, or 0. */
 static void keep_deleted(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause)
 {
     buf_clear(&undo->key);
@@ -208,6 +220,7 @@ static void keep_deleted(struct undo *undo, struct undone_channel *channel, stru
     map_put(undo->by_reason, buf_bytes(&undo->key), known);
 }
 
+/* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row. */
 static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
                           const struct snapshot_row *message)
 {
@@ -220,11 +233,13 @@ static void note_returned(struct undone_channel *channel, struct sender *sender,
     row->first_seq = row->first_seq == 0 ? seq : MIN(row->first_seq, seq);
     row->log_index = MAX(row->log_index, message_id_log_index(message->is.message.message_id));
 
-    /* The times of a channel never fall. A successor without messages may have had earlier ones. */
+    /* last_timestamp_ms must not be below the time of any message. A successor without messages may have a lower
+     * one. */
     target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->is.message.timestamp_ms);
 }
 
-/* Decides about a message that the undone record at removed_index has removed. */
+/* Decides about a message that the undone record at removed_index has removed. If the message returns, sets *ret to
+ * its channel. Otherwise counts it with the reason why it stays deleted. */
 static enum err judge(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
                       uint64_t removed_index, struct listed_channel **ret, struct why *why)
 {
@@ -281,6 +296,7 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
     if (channel == NULL || ranges_has(&channel->judged, seq))
         return OK;
 
+    /* Unless the delete log is complete since this source, an unknown delete may cover the message too. */
     bool has_short_log = merge->source->scope.index < MAX(merge->state.floor.index, merge->complete_after);
     undo->has_short_log |= has_short_log;
     if (has_short_log)
@@ -292,6 +308,8 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
         if (err != OK)
             return err;
     }
+
+    /* Only a message that an undone record has removed can return. */
     const struct claim *remover = claims_find(&channel->later.removers, seq);
     if (remover == NULL || !remover->is_undone)
         return OK;
@@ -322,8 +340,9 @@ bool undo_needs_source(const struct undo *undo)
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
-/* The undone job may have removed the sender's row from the index of users, or a later message may have written a new
- * one. The old row may also be marked as idle. The new one is not, because its user has messages again. */
+/* Writes the user row of a sender whose messages have returned. The undone job may have removed the old row, or a
+ * later message may have written a new one. The old row may also be marked as idle. The new one is not, because its
+ * user has messages again. */
 static enum err put_sender(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -342,9 +361,12 @@ static enum err put_sender(struct msg_merge *merge, const struct sender *sender,
     return merge_write(merge, why); /* a forgotten channel and its successor can both need this row */
 }
 
+/* Reports the messages of a channel that have returned, and those that stay deleted. */
 static void report_channel(struct msg_merge *merge, struct undone_channel *channel)
 {
     const struct msg_merge_options *options = &merge->options;
+
+    /* No usable source has had the messages that were not judged. */
     uint64_t judged = ranges_size(&channel->judged);
     if (judged < channel->deleted) {
         const struct msg_kept unseen = {.count = channel->deleted - judged,
@@ -365,7 +387,7 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* A source beyond a gap may still have supplied some of the old records. */
+    /* If old records are still missing, a source may have supplied some of them without causing a survey. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);

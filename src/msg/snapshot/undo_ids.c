@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Turns the ids of an undo into the delete records and jobs of one slot, and removes them at the end.
+/* Turns the ids of an undo into the delete records and jobs of one slot, and removes them at the end.
  *
- * A record is undone if the operator has named it, another part of its request, or its job. An erasure is final, and an
- * edit cannot be taken back, so both are refused. So is a part of a job without the job: the job would stay done, and get
- * a certificate that is no longer true.
+ * A record is undone if the operator has named it, another part of its request, or its job. An erasure is final, and
+ * an edit cannot be taken back, so both are refused. So is a part of a job without the job: the job would stay done,
+ * and get a certificate of erasure that is not true.
  *
- * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job would
- * run again.
- */
+ * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job
+ * would run again. */
 #include "msg/snapshot/undoing.h"
 
 static struct job_source source_of(const struct msg_merge *merge, struct arena *arena)
@@ -23,7 +21,8 @@ static bool is_of_named_job(const struct undo *undo, const struct row_delete_rec
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-/* Checks a named job, if it is written already. Its records come after its beginning. */
+/* Checks that a named job can be undone, if a source has supplied it already. Lowers first_index to the job's
+ * beginning, because its records come after that. */
 static enum err survey_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     struct job_rows found;
@@ -44,6 +43,7 @@ static enum err survey_job(struct msg_merge *merge, struct bytes id, struct aren
     return OK;
 }
 
+/* Removes the row of a named job. Errors: ERR_NOT_FOUND if no source knows the job. */
 static enum err remove_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -52,11 +52,12 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_fault(merge, err, why);
 
-    /* A job begins in slot 0, and may not have reached the others. If slot 0 lacks its source or its old records, the report
-     * lists that as a loss anyway. */
+    /* A job begins in slot 0, and may not have reached the other slots, so only slot 0 must have it. If slot 0 lacks
+     * its source or its old records, the report of the restore lists that as a loss anyway. */
     if (found.count == 0 && slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
+
     merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
     return OK;
 }
@@ -82,6 +83,7 @@ static enum err for_each_job(struct msg_merge *merge,
 
 /* ---- records --------------------------------------------------------------------------------------- */
 
+/* Checks that a record which the operator has named can be undone. */
 static enum err check_named(struct msg_merge *merge, const struct row_delete_record *record, struct arena *scratch,
                             struct why *why)
 {
@@ -92,6 +94,7 @@ static enum err check_named(struct msg_merge *merge, const struct row_delete_rec
     if (record->origin.request_id.len == 0 || is_of_named_job(merge->undo, record))
         return OK;
 
+    /* The request id may be that of a job which the operator has not named. */
     struct job_rows job;
     enum err err = jobs_find_id(source_of(merge, scratch), record->origin.request_id, &job, NULL);
     if (err != OK || job.count == 0)
@@ -107,6 +110,7 @@ struct split_requests {
     struct arena arena;   /* owned */
 };
 
+/* Returns the log index of the first record of the request that has a record at log_index. */
 static uint64_t first_part_of(const struct split_requests *split, uint64_t log_index)
 {
     const uint64_t *first = map_find_u64(split->first_of, log_index);
@@ -120,6 +124,7 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
     struct arena scratch;
     enum err err = OK;
     arena_init(&scratch);
+
     struct store_iter *iter =
         store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, 0, UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
@@ -137,11 +142,13 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
             arena_clear(&scratch);
         }
     }
+
     arena_done(&scratch);
     enum err done = store_iter_done(iter);
     return err == OK ? merge_fault(merge, done, why) : err;
 }
 
+/* Returns the undone channel of a record, and creates it at the first call. */
 static struct undone_channel *channel_of(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
@@ -154,11 +161,13 @@ static struct undone_channel *channel_of(struct msg_merge *merge, const struct r
         undo->last_channel = &channel->next;
         map_put_u64(undo->by_number, number, channel);
     }
+
     if (listed != NULL)
         channel->name = listed->name;
     return channel;
 }
 
+/* Adds a record to the undone ones. */
 static void note_undone(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
@@ -169,6 +178,8 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
 
     struct undone_channel *channel = channel_of(merge, record);
     channel->deleted += record->deleted_count;
+
+    /* The last record of a forgotten channel covers all seqs that the channel had used. */
     if (record->trace.is_last && record->ranges_count > 0) {
         channel->forgotten.index = record->log_index;
         channel->forgotten.last_seq = MIN(record->ranges[record->ranges_count - 1].end, MSG_SEQ_MAX);
@@ -176,6 +187,7 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
     }
 }
 
+/* Notes the records of the named jobs, and of `requests`, which has the log index of each request's first record. */
 static enum err find_undone_records(struct msg_merge *merge, const struct split_requests *split,
                                     const struct ranges *requests, struct why *why)
 {
@@ -185,7 +197,7 @@ static enum err find_undone_records(struct msg_merge *merge, const struct split_
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_named =
             ranges_has(requests, first_part_of(split, record->log_index)) || is_of_named_job(merge->undo, record);
-        /* The job of an erasure may be in a source that is not read yet, or lost. */
+        /* Test each record for an erasure too, because its job may be in a source that is not read yet, or lost. */
         if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
             note_undone(merge, record);
     }
@@ -204,6 +216,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct split_requests split = {.first_of = map_new()};
     struct ranges requests = {0};
     arena_init(&split.arena);
+
     enum err err = for_each_job(merge, survey_job, why);
     if (err == OK && undo->named.count > 0)
         err = find_named_requests(merge, &split, &requests, why);
@@ -218,6 +231,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
+/* Checks that each delete which the operator has named was found in the delete log. */
 static enum err check_all_found(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -239,6 +253,7 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
                    index);
 }
 
+/* Removes the undone records from the delete log, from the digest and from the slot's counts. */
 static enum err remove_records(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -254,12 +269,14 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (!ranges_has(&undo->records, record->log_index))
             continue;
+
         store_remove_delete_record(merge->batch, slot, record);
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
         merge->state.floor.kept_count -= record->log_index <= merge->state.floor.index;
         err = merge_write_if_full(merge, why);
     }
+
     enum err done = store_iter_done(iter);
     store_snapshot_free(merge->options.store, snapshot);
     return err == OK ? merge_fault(merge, done, why) : err;

@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finds the requests that an undo does not take back, and that have asked for the delete of a message too.
+/* Finds the requests that an undo does not take back, and that have asked for the delete of a message too.
  *
- * A request for one channel has a record of all that it has asked for, as ranges or as a demand, also if the messages
- * were gone already (apply/delete.c). A job has records only of what it has found, so its selection decides. But an ended
- * job has lost its names. Such a job counts as selecting a message unless something shows that it does not:
+ * A request for one channel has a record of all that it has asked for, as ranges or as a demand, even if the
+ * messages were gone already (apply/delete.c). A job has records only of what it has found, so its selection
+ * decides. But an ended job has lost its names. Such a job counts as selecting a message unless one of two things
+ * shows that it does not:
  *
- * - It has the numbers of the channels that its channel id or prefix selected (enum job_channels).
- * - At its end, it has removed the rows of its users from the index of users, or has listed them. So a row that is older than
- *   the job, is still there, and is not in that list belongs to someone else.
+ * Channels: the job has the numbers of the channels that its channel id or prefix selected (enum job_channels).
+ *
+ * Users: at its end, the job has removed the rows of its users from the index of users, or has listed them. So a row
+ * that is older than the job, is still there, and is not in that list belongs to someone else.
  *
  * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. DROP_SENDERS
- * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone.
- */
+ * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone. */
 #include <stdlib.h>
 
 #include "msg/snapshot/undoing.h"
@@ -41,6 +41,7 @@ static void claims_add(struct claims *claims, struct claim claim)
     }
     if (from <= end)
         append_claim(claims, claim, (struct range){from, end});
+
     ranges_add(&claims->seqs, claim.seqs.start, end);
 }
 
@@ -85,13 +86,15 @@ void later_records_done(struct later_records *later)
     *later = (struct later_records){0};
 }
 
+/* Whether `demand` asks for every message that `other` asks for. */
 static bool includes(struct delete_demand demand, struct delete_demand other)
 {
     bool is_later = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
     return is_later && demand.last_seq >= other.last_seq;
 }
 
-/* An application that trims a channel makes one demand after another, and each includes the last. */
+/* Adds a demand, and drops the latest ones that it includes. That keeps the list short for an application that trims
+ * a channel: it makes one demand after another, and each includes the previous one. */
 static void add_demand(struct later_records *later, struct delete_demand demand, const struct row_delete_record *record)
 {
     while (later->demands_count > 0 && includes(demand, later->demands[later->demands_count - 1].demand))
@@ -103,6 +106,7 @@ static void add_demand(struct later_records *later, struct delete_demand demand,
         (struct later_demand){demand, {.log_index = record->log_index, .erases = record->origin.erases}};
 }
 
+/* Adds what a delete record says about a channel to `later`. */
 static void note_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
 {
     if (delete_is_edit(&record->origin)) {
@@ -117,7 +121,8 @@ static void note_record(struct later_records *later, const struct row_delete_rec
             claims_add(&later->others, claim);
     }
 
-    /* A retention limit always means the oldest messages. Its range only begins at the first one that was left. */
+    /* A retention limit always asks for all older messages, although its range begins at the first one that was
+     * left. */
     struct delete_demand demand = record->origin.demand;
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
@@ -132,6 +137,7 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
 {
     const struct claim *ret = claims_find(&later->others, seq);
     for (uint32_t i = 0; ret == NULL && i < later->demands_count; i++) {
+        /* A demand counts only if it came after the removal, when the message was already gone. */
         const struct later_demand *one = &later->demands[i];
         if (one->record.log_index > removed_index && delete_demand_covers(one->demand, seq, timestamp_ms))
             ret = &one->record;
@@ -139,8 +145,8 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
     return ret;
 }
 
-/* Returns a map from numbers to the undone channels of the current source. A channel that has the name of a forgotten one
- * continues its seqs, so a record of either concerns the messages of the old one. */
+/* Returns a map from channel numbers to the undone channels that the current source has. A channel that has the name
+ * of a forgotten one continues its seqs, so a record of either concerns the messages of the old one. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -167,6 +173,8 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
                                                     merge->source->scope.index + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
+
+        /* A record of a forgotten channel has the channel's number in place of its name. */
         const struct listed_channel *named = catalog_find(merge->decider, record->channel);
         struct undone_channel *channel =
             map_find_u64(channels, named == NULL ? record->trace.number : named->row.number);
@@ -184,9 +192,10 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-/* Whether a job selects something. The order matters: the lower of two answers is that for both conditions. */
+/* Whether a job selects something. The values ascend, so the answer for two conditions together is the lower one. */
 enum answer { NO, MAYBE, YES };
 
+/* Whether a list of le64 values has this number. */
 static bool list_has(struct bytes list, uint64_t number)
 {
     struct reader numbers = reader_of(list);
@@ -196,23 +205,28 @@ static bool list_has(struct bytes list, uint64_t number)
     return false;
 }
 
+/* Returns whether a job selects a channel. The answer can be MAYBE only if the job has lost its channel id or
+ * prefix. */
 static enum answer selects_channel(const struct row_delete_job *job, const struct undone_channel *channel)
 {
     const struct selection *selection = &job->selection;
     if (!selection_has_channel(selection, channel->name) ||
         !bytes_has_prefix(channel->name.id, selection->token_prefix))
         return NO;
+
     if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
         return YES;
     if (job->channels == JOB_CHANNELS_NONE)
         return NO;
 
+    /* The job's list has only the channels that existed at its end. */
     bool was_gone = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
     if (job->channels != JOB_CHANNELS_LISTED || was_gone)
         return MAYBE;
     return list_has(job->channel_numbers, channel->number) ? YES : NO;
 }
 
+/* Returns whether a job selects the messages of a user. The answer can be MAYBE only if the job has lost its names. */
 static enum answer selects_sender(const struct row_delete_job *job, const struct sender *sender)
 {
     const struct selection *selection = &job->selection;
@@ -223,6 +237,7 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
+    /* A user row that is older than the job, and that the job has neither removed nor listed, is of another user. */
     bool has_seen_row = job->lists_left_rows && sender->row.log_index < job->log_index;
     return has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)) ? NO : MAYBE;
 }
@@ -237,7 +252,8 @@ static enum answer selects(const struct row_delete_job *job, const struct undone
     return MIN(of_sender, of_channel);
 }
 
-/* A job that was done or cancelled when the message was removed has left it on purpose. A held one still wants it gone. */
+/* Whether a job asks for a message, if it selects its channel and its sender. A job that was already done or
+ * cancelled when the message was removed has left it on purpose. A held job still wants it gone. */
 static bool covers(const struct row_delete_job *job, const struct row_message *message, uint64_t removed_index)
 {
     bool has_closed = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
@@ -246,6 +262,7 @@ static bool covers(const struct row_delete_job *job, const struct row_message *m
     return !had_ended && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
 
+/* Adds the jobs in a part of an index to undo->jobs, except those that are undone. */
 static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -262,7 +279,7 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
     return merge_fault(merge, err, why);
 }
 
-/* Reads the other jobs, unless no source has added any since the last time. */
+/* Reads the jobs that are not undone into undo->jobs, unless no source has added any since the last time. */
 static enum err read_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -272,6 +289,7 @@ static enum err read_jobs(struct msg_merge *merge, struct why *why)
     arena_clear(&undo->jobs_arena);
     undo->jobs = (struct job_rows){0};
     undo->jobs_survey = undo->surveys;
+
     enum err err = add_jobs(merge, jobs_changed_after(undo->first_index), why);
     if (err == OK)
         err = add_jobs(merge, jobs_all_of(JOB_INDEX_HELD), why);

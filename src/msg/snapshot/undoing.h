@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: the state of an undo in one slot. undo_ids.c finds what is taken back,
- * undo_requests.c what else has asked for a delete, and undo.c brings the messages back. Thread: as msg/snapshot.h. */
+/* Private header of src/msg/snapshot: the state of an undo in one slot. undo_ids.c finds the deletes that are taken
+ * back. undo_requests.c finds the other requests that have asked for the same messages. undo.c brings the messages
+ * back. Thread: as msg/snapshot.h. */
 #ifndef MSG_SNAPSHOT_UNDOING_H
 #define MSG_SNAPSHOT_UNDOING_H
 
 #include "msg/apply/jobs.h"
 #include "msg/snapshot/merging.h"
 
-/* Seqs that one delete record covers. */
+/* A claim: a range of seqs that one delete record covers. */
 struct claim {
     struct range seqs;
     uint64_t log_index;
@@ -36,6 +37,7 @@ struct later_records {
     uint32_t demands_count, demands_capacity;
 };
 
+/* The messages of a channel that stay deleted for one reason. */
 struct kept_messages {
     struct kept_messages *next;
     struct msg_kept kept; /* without its channel */
@@ -84,7 +86,7 @@ struct undo {
     struct ranges named;           /* owned; the log indexes of the deletes in this slot */
     struct map *named_jobs;        /* owned; by id. The values mean nothing */
 
-    /* The results of undo_survey. */
+    /* The results of undo_survey, which searches the delete log for the undone records. */
     uint32_t surveys;        /* how often it has run */
     uint64_t surveyed_after; /* msg_merge.complete_after at the last time */
     struct ranges records;   /* owned; the log indexes of all undone records that are written */
@@ -119,8 +121,8 @@ MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);
 MUST_USE enum err undo_read_later_records(struct msg_merge *merge, struct why *why);
 void later_records_done(struct later_records *later);
 const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* NULL: no record covers it */
-/* Finds a record that is not undone, and has asked for a message too; NULL: there is none. removed_index: of the record that
- * has removed the message. */
+/* Finds a record that is not undone, and has asked for a message too; NULL: there is none. removed_index: of the record
+ * that has removed the message. */
 const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
                                      uint64_t removed_index);
 /* Finds the first job that selects a message, or that may; *ret is NULL if there is none. removed_index: of the record
