@@ -15,6 +15,7 @@ static void *or_abort(void *ptr)
 
 void *alloc(size_t size)
 {
+    /* For a size of 0, malloc may return NULL, which would look like a failure. So the size is at least 1. */
     return or_abort(malloc(size == 0 ? 1 : size));
 }
 

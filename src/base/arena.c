@@ -22,6 +22,7 @@ void arena_init(struct arena *arena)
     *arena = (struct arena){NULL, 0};
 }
 
+/* Frees a chunk and all older ones. */
 static void free_from(struct arena_chunk *chunk)
 {
     while (chunk != NULL) {
@@ -43,9 +44,12 @@ void arena_clear(struct arena *arena)
     arena->used = 0;
     if (newest == NULL)
         return;
+
+    /* Keep the newest chunk for the next allocations. */
     free_from(newest->next);
     newest->next = NULL;
     newest->used = 0;
+
     /* Free an oversized chunk too, so that one very large request does not keep its memory. */
     if (newest->capacity > ARENA_CHUNK_MAX) {
         free(newest);
@@ -63,6 +67,7 @@ static void add_chunk(struct arena *arena, size_t size)
         capacity = ARENA_CHUNK_MAX;
     if (capacity < size)
         capacity = size;
+
     struct arena_chunk *chunk = alloc(sizeof(*chunk) + capacity);
     chunk->next = arena->chunks;
     chunk->used = 0;
@@ -73,9 +78,12 @@ static void add_chunk(struct arena *arena, size_t size)
 void *arena_alloc(struct arena *arena, size_t size)
 {
     assert(size < (size_t)1 << 48);
+
+    /* An allocation of 0 bytes takes space too, so that each result is a valid pointer of its own. */
     size_t need = (size + ARENA_ALIGN - 1) & ~(size_t)(ARENA_ALIGN - 1);
     if (need == 0)
         need = ARENA_ALIGN;
+
     if (arena->chunks == NULL || arena->chunks->capacity - arena->chunks->used < need)
         add_chunk(arena, need);
     void *ret = arena->chunks->data + arena->chunks->used;

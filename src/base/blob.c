@@ -36,6 +36,8 @@ void blob_unref(struct blob *blob)
 {
     if (blob == NULL)
         return;
+
+    /* With acq_rel, the reads of all other threads happen before the last one frees the blob. */
     unsigned before = atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel);
     assert(before > 0);
     if (before == 1)

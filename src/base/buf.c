@@ -33,6 +33,8 @@ void buf_reserve(struct buf *buf, size_t more)
     assert(!is_impossible);
     if (need <= buf->capacity)
         return;
+
+    /* Doubling the capacity keeps the average cost of an append constant. */
     size_t capacity = buf->capacity < 32 ? 64 : buf->capacity * 2;
     if (capacity < need)
         capacity = need;
@@ -66,15 +68,19 @@ void buf_append_string(struct buf *buf, const char *text)
 
 void buf_printf(struct buf *buf, const char *format, ...)
 {
+    /* The text may have to be formatted twice, and vsnprintf consumes its arguments. */
     va_list args;
     va_start(args, format);
     va_list again;
     va_copy(again, args);
+
     buf_reserve(buf, 64);
     size_t space = buf->capacity - buf->len;
     int len = vsnprintf((char *)buf->data + buf->len, space, format, args);
     va_end(args);
     assert(len >= 0);
+
+    /* If the text did not fit, format it again. vsnprintf needs one more byte for the NUL. */
     if ((size_t)len >= space) {
         buf_reserve(buf, (size_t)len + 1);
         vsnprintf((char *)buf->data + buf->len, (size_t)len + 1, format, again);
@@ -108,6 +114,7 @@ void buf_put_u8(struct buf *buf, uint8_t value)
     *buf_extend(buf, 1) = value;
 }
 
+/* Defines buf_put_le16, buf_put_le32 and buf_put_le64. */
 #define PUT(name, type, order)                                                                                         \
     void buf_put_##name(struct buf *buf, type value)                                                                   \
     {                                                                                                                  \
@@ -121,6 +128,7 @@ PUT(le64, uint64_t, htole64)
 
 void buf_put_varint(struct buf *buf, uint64_t value)
 {
+    /* Each byte has 7 bits of the value, the lowest first. Its high bit says that another byte follows. */
     while (value >= 0x80) {
         buf_put_u8(buf, (uint8_t)(value | 0x80));
         value >>= 7;
@@ -162,6 +170,7 @@ struct bytes reader_bytes(struct reader *reader, size_t len)
         reader->failed = true;
         return BYTES_NONE;
     }
+
     struct bytes ret = bytes_of(reader->at, len);
     if (len > 0)
         reader->at += len;
@@ -174,6 +183,7 @@ uint8_t reader_u8(struct reader *reader)
     return one.len == 0 ? 0 : one.data[0];
 }
 
+/* Defines reader_le16 and the other readers of integers with a fixed size. */
 #define GET(name, type, order)                                                                                         \
     type reader_##name(struct reader *reader)                                                                          \
     {                                                                                                                  \
@@ -196,15 +206,19 @@ uint64_t reader_varint(struct reader *reader)
     const uint8_t *at = reader->at;
     size_t left = reader_left(reader);
     uint64_t value = 0;
+
     for (size_t i = 0; i < MIN(left, (size_t)BYTES_MAX); i++) {
         value |= (uint64_t)(at[i] & 0x7f) << 7 * i;
         if (at[i] >= 0x80)
             continue;
+
+        /* This is the last byte. It must not be a needless zero, and must not have bits beyond the 64th. */
         if ((i > 0 && at[i] == 0) || (i == BYTES_MAX - 1 && at[i] > 1))
             break;
         reader->at = at + i + 1;
         return value;
     }
+
     reader->failed = true;
     return 0;
 }

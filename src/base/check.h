@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Assertions, compiler attributes and small macros.
  *
- * assert() stays enabled in releases. It states what only a programming error on this node can break. It never tests a
- * value from a client, a peer, the log or the disk: all replicas apply the same entry, so one such value would end them
- * all. That input gets an error. */
+ * assert() stays enabled in releases. It states what only a programming error on this node can break. It never tests
+ * a value from a client, a peer, the log or the disk: all replicas apply the same entry, so one bad value would
+ * abort them all. Such input gets an error instead. */
 #ifndef BASE_CHECK_H
 #define BASE_CHECK_H
 

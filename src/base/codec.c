@@ -12,6 +12,7 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max)
         buf_put_varint(codec->out, *value);
         return;
     }
+
     uint64_t number = reader_varint(&codec->in);
     codec_check(codec, number <= max);
     *value = codec->in.failed ? 0 : number;
@@ -39,6 +40,7 @@ void codec_u8(struct codec *codec, uint8_t *value, uint8_t max)
         buf_put_u8(codec->out, *value);
         return;
     }
+
     uint8_t number = reader_u8(&codec->in);
     codec_check(codec, number <= max);
     *value = codec->in.failed ? 0 : number;
@@ -66,6 +68,7 @@ void codec_hash(struct codec *codec, struct hash128 *value)
         buf_put_le64(codec->out, value->high);
         return;
     }
+
     value->low = reader_le64(&codec->in);
     value->high = reader_le64(&codec->in);
 }
@@ -76,6 +79,7 @@ void codec_fixed(struct codec *codec, void *value, size_t size)
         buf_append(codec->out, value, size);
         return;
     }
+
     struct bytes bytes = reader_bytes(&codec->in, size);
     if (codec->in.failed)
         memset(value, 0, size);
@@ -97,6 +101,7 @@ void codec_block(struct codec *codec, struct bytes *value, size_t max)
         buf_put_block(codec->out, *value);
         return;
     }
+
     struct bytes block = reader_block(&codec->in);
     codec_check(codec, block.len <= max);
     *value = codec->in.failed ? BYTES_NONE : block;
@@ -108,6 +113,8 @@ void codec_string(struct codec *codec, char *value, size_t size)
     codec_block(codec, &block, size - 1);
     if (!codec_is_reading(codec))
         return;
+
+    /* A NUL inside would cut the string short, so it is refused. */
     bool has_nul = block.len > 0 && memchr(block.data, '\0', block.len) != NULL;
     codec_check(codec, !has_nul);
     if (block.len > 0 && !has_nul)
@@ -122,7 +129,10 @@ void codec_err(struct codec *codec, enum err *value)
         buf_put_block(codec->out, *value == OK ? BYTES_NONE : bytes_of_string(err_slug(*value)));
         return;
     }
+
     codec_string(codec, slug, sizeof(slug));
+
+    /* A newer node may send a slug that this build does not know. */
     enum err err = slug[0] == '\0' ? OK : err_from_slug(slug);
     bool is_known = slug[0] == '\0' || (err != OK && strcmp(err_slug(err), slug) == 0);
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
@@ -147,18 +157,21 @@ void codec_trace(struct codec *codec, struct channel_trace *value)
 void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
 {
     codec_u32(codec, count, max);
+
+    /* Each element takes at least one byte. So a short input cannot cause a large allocation. */
     if (codec_is_reading(codec) && *count > reader_left(&codec->in)) {
         codec_check(codec, false);
         *count = 0;
     }
 }
 
-/* Each range is stored as two varints: the distance from the end of the previous range to its start, and end -
- * start. */
+/* Each range is stored as two varints: the distance from the end of the previous range to its start, and the
+ * distance from its start to its end. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max)
 {
     codec_count(codec, count, max);
     struct range *read = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*read)) : NULL;
+
     uint64_t before = 0;
     for (uint32_t i = 0; i < *count && !codec->in.failed; i++) {
         uint64_t gap = 0, more = 0;
@@ -168,10 +181,12 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
         }
         CODEC_NUMBERS(codec, &gap, &more);
         codec_check(codec, (i == 0 || gap > 0) && gap <= UINT64_MAX - before && more <= UINT64_MAX - before - gap);
+
         if (read != NULL)
             read[i] = (struct range){before + gap, before + gap + more};
         before += gap + more;
     }
+
     if (read != NULL)
         *ranges = read;
 }

@@ -31,6 +31,7 @@ enum err consumer_check(const struct consumer *consumer, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER, "the owner of a consumer is not the name of a token");
     if (!utf8_is_valid(consumer->channel_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' must be UTF-8");
+
     enum err err = consumer_check_name(consumer->name, why);
     return err == OK ? selection_check(&filter, why) : err;
 }
@@ -61,6 +62,8 @@ void consumers_fields(struct codec *codec, struct consumers *consumers)
 {
     CODEC_NUMBERS(codec, &consumers->run_after, &consumers->run_last);
     CODEC_ARRAY(codec, consumers->items, consumers->count, CONSUMERS_MAX, state_fields);
+
+    /* The names must ascend, so that none comes twice. */
     for (uint32_t i = 1; i < consumers->count; i++)
         codec_check(codec, bytes_compare(consumers->items[i - 1].stated.name, consumers->items[i].stated.name) < 0);
 }
@@ -81,7 +84,8 @@ enum consumer_outcome consumer_check_same(const struct consumer *stored, const s
 
 uint64_t consumer_id(const struct consumer_state *state)
 {
-    /* One log entry of one cluster creates at most one consumer, whose filter then never changes. */
+    /* One log entry of one cluster creates at most one consumer, whose filter then never changes. The cluster id is
+     * hashed in little-endian order, so that all machines get the same result. */
     uint8_t cluster[sizeof(uint64_t)];
     for (size_t i = 0; i < sizeof(cluster); i++)
         cluster[i] = (uint8_t)(state->stated.cluster >> 8 * i);
@@ -93,6 +97,7 @@ static bool prefix_meets(struct bytes prefix, const struct selection *selection)
 {
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
+
     struct bytes known = selection->channel_prefix.len > 0 ? selection->channel_prefix : selection->token_prefix;
     return bytes_has_prefix(known, prefix) || bytes_has_prefix(prefix, known);
 }
@@ -111,6 +116,7 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
     return ret;
 }
 
+/* Whether the selection lists this consumer among those that it does not concern. */
 static bool is_foreign(uint64_t id, const struct selection *selection)
 {
     for (struct reader ids = reader_of(selection->foreign_consumers); reader_left(&ids) >= sizeof(id);)

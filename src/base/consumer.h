@@ -82,8 +82,8 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
  * delete or a job waits for a consumer is made here.
  *
  * It can if some channel matches both its filter and the selection. The channel need not exist: the consumer may have
- * its messages from before it was forgotten. If the selection has lost its channel id or prefix, a consumer counts unless
- * the type, the token_prefix or foreign_consumers excludes it. */
+ * its messages from before it was forgotten. If the selection has lost its channel id or prefix, a consumer counts
+ * unless the type, the token_prefix or foreign_consumers excludes it. */
 bool consumer_is_concerned(struct selection filter, uint64_t id, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */

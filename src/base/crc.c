@@ -77,11 +77,13 @@ __attribute__((target(CRC_TARGET))) static uint32_t crc32c_hardware(uint32_t crc
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
     uint64_t wide = ~crc;
+
     for (; left >= 8; left -= 8, at += 8) {
         uint64_t word;
         memcpy(&word, at, sizeof(word));
         wide = CRC_WORD(wide, word);
     }
+
     uint32_t narrow = (uint32_t)wide;
     for (; left > 0; left--, at++)
         narrow = CRC_BYTE(narrow, *at);

@@ -9,15 +9,15 @@
 
 enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job's id */
 
-/* What a delete by number or by time asks for. Its ranges have only the messages that it finds. This also covers those that
- * are gone already, so that no undo brings them back. */
+/* What a delete by number or by time asks for. Its ranges have only the messages that it finds. This also covers those
+ * that are gone already, so that no undo brings them back. */
 struct delete_demand {
     uint64_t last_seq;  /* the deleted messages up to this seq; 0: none */
     uint64_t before_ms; /* but only those from before this time; 0: all */
 };
 
-/* A demand that deletes nothing is stored with its time rounded up. Otherwise each repetition of a request such as "older
- * than 30 days" would be a new one. */
+/* A demand that deletes nothing is stored with its time rounded up. Otherwise each repetition of a request such as
+ * "older than 30 days" would be a new one. */
 static inline struct delete_demand delete_demand_rounded(struct delete_demand demand)
 {
     enum { HOUR_MS = 3600 * 1000 };

@@ -69,8 +69,11 @@ FIELDS_INLINE uint64_t fields_number(struct fields fields, uint32_t i)
     size_t size = fields.table[i].size;
     if (fields.table[i].type == FIELD_BYTES)
         return fields_bytes(fields, i)->len;
+
+    /* An array is all zeros if its first byte is 0, and each byte equals the next one. */
     if (fields.table[i].type == FIELD_ARRAY)
         return at[0] != 0 || memcmp(at, at + 1, size - 1) != 0;
+
     if (size == 1)
         return *at;
     if (size == 4)
@@ -116,10 +119,12 @@ FIELDS_INLINE void fields_codec(struct codec *codec, struct fields fields)
 {
     uint32_t present = codec_is_reading(codec) ? 0 : fields_present(fields);
     codec_u32(codec, &present, (uint32_t)((1ull << fields.count) - 1));
+
     FIELDS_EACH (i, fields) {
         const struct field *field = &fields.table[i];
         if ((present >> i & 1) == 0)
             continue;
+
         if (field->type == FIELD_BYTES)
             codec_block(codec, fields_member(fields, i), field->max);
         else if (field->type == FIELD_ARRAY)

@@ -33,6 +33,7 @@ static void set_place(struct heap *heap, struct heap_node *node, size_t place)
     node->place = place;
 }
 
+/* Moves a node towards the root until its parent is not later. */
 static void sift_up(struct heap *heap, struct heap_node *node)
 {
     size_t place = node->place;
@@ -43,13 +44,16 @@ static void sift_up(struct heap *heap, struct heap_node *node)
     set_place(heap, node, place);
 }
 
+/* Moves a node towards the leaves until no child is earlier. */
 static void sift_down(struct heap *heap, struct heap_node *node)
 {
     size_t place = node->place;
     while (place * 2 <= heap->count) {
+        /* Choose the earlier child. nodes[child] is the right one, because places begin at 1. */
         size_t child = place * 2;
         if (child < heap->count && is_before(heap->nodes[child], heap->nodes[child - 1]))
             child++;
+
         if (!is_before(heap->nodes[child - 1], node))
             break;
         set_place(heap, heap->nodes[child - 1], place);
@@ -64,6 +68,7 @@ void heap_push(struct heap *heap, struct heap_node *node, uint64_t key)
     heap->nodes = alloc_grow(heap->nodes, heap->count, &heap->capacity, sizeof(struct heap_node *));
     node->key = key;
     node->order = heap->next_order++;
+
     heap->count++;
     set_place(heap, node, heap->count);
     sift_up(heap, node);
@@ -78,6 +83,7 @@ void heap_remove(struct heap *heap, struct heap_node *node)
 {
     if (node->place == 0)
         return;
+
     size_t place = node->place;
     assert(place <= heap->count && heap->nodes[place - 1] == node);
     struct heap_node *last = heap->nodes[heap->count - 1];
@@ -85,6 +91,8 @@ void heap_remove(struct heap *heap, struct heap_node *node)
     node->place = 0;
     if (last == node)
         return;
+
+    /* The last node fills the gap. It may belong above or below that place. */
     set_place(heap, last, place);
     sift_up(heap, last);
     sift_down(heap, last);

@@ -38,6 +38,7 @@ enum err hold_check(const struct hold *hold, struct why *why)
                        DELETE_TEXT_MAX_BYTES);
     if (!utf8_is_valid(hold->channel_prefix) || !utf8_is_valid(hold->channel_id))
         return why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' and 'channel_id' must be UTF-8");
+
     enum err err = hold_check_name(hold->name, why);
     return err == OK ? selection_check(&filter, why) : err;
 }
@@ -46,6 +47,7 @@ enum err holds_check(const struct holds *holds, struct why *why)
 {
     if (holds->count > HOLDS_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "too many holds");
+
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < holds->count; i++) {
         err = hold_check(&holds->items[i], why);

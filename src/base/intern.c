@@ -17,6 +17,8 @@ struct interned *intern_add(struct intern_pool *pool, struct bytes bytes)
     struct interned *interned = map_find(pool->by_bytes, bytes);
     if (interned == NULL) {
         interned = alloc(sizeof(*interned) + bytes.len);
+
+        /* The bytes follow the struct, in the same allocation. */
         *interned = (struct interned){.bytes = bytes_of(interned + 1, bytes.len)};
         arena_init(&interned->arena);
         if (bytes.len > 0)
@@ -41,6 +43,7 @@ void intern_drop(struct intern_pool *pool, struct interned *interned)
     arena_done(&interned->arena);
     free(interned);
 
+    /* An empty pool owns no memory, so it needs no function that frees it. */
     if (map_count(pool->by_bytes) == 0) {
         map_free(pool->by_bytes, NULL);
         pool->by_bytes = NULL;

@@ -15,8 +15,8 @@ struct intern_pool {
 struct interned {
     struct bytes bytes; /* follows this struct in the same allocation */
     uint32_t references;
-    /* For the holders: something that follows from the bytes, such as their decoded form, and memory for it. At first
-     * NULL and empty. */
+    /* For the holders of references: data that is derived from the bytes, such as their decoded form, and memory for
+     * it. At first, `derived` is NULL and the arena is empty. */
     void *derived;
     struct arena arena;
 };

@@ -55,12 +55,14 @@ void map_free(struct map *map, void (*free_value)(void *value))
 {
     if (map == NULL)
         return;
+
     for (size_t i = 0; i < map->len; i++) {
         void *value = map->entries[i].value;
         entry_done(&map->entries[i]);
         if (value != NULL && free_value != NULL)
             free_value(value);
     }
+
     free(map->entries);
     free(map->table);
     free(map);
@@ -81,6 +83,8 @@ static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t ha
 {
     if (map->count == 0)
         return NULL;
+
+    /* A search goes on past removed places, because the key may have been stored behind them. */
     for (size_t at = hash & map->mask; map->table[at] != TABLE_EMPTY; at = (at + 1) & map->mask) {
         if (map->table[at] == TABLE_REMOVED)
             continue;
@@ -91,6 +95,7 @@ static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t ha
     return NULL;
 }
 
+/* Enters entry `number` at the first empty place from its hash on. The table always has one. */
 static void table_add(struct map *map, uint32_t hash, size_t number)
 {
     size_t at = hash & map->mask;
@@ -106,13 +111,17 @@ static void rebuild(struct map *map)
     while (size / 8 * 3 < map->count + 1)
         size *= 2;
     assert(size <= (size_t)1 << 31);
+
+    /* Close the gaps of removed entries. That changes the entry numbers, so the table is built anew. */
     size_t kept = 0;
     for (size_t i = 0; i < map->len; i++)
         if (map->entries[i].value != NULL)
             map->entries[kept++] = map->entries[i];
     map->len = kept;
+
     map->capacity = size / 4 * 3;
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
+
     free(map->table);
     map->table = alloc_array(size, sizeof(uint32_t));
     map->mask = size - 1;
@@ -130,6 +139,7 @@ void *map_put(struct map *map, struct bytes key, void *value)
 {
     assert(value != NULL);
     assert(key.len < UINT32_MAX);
+
     uint32_t hash = hash_of(key);
     const uint32_t *place = find_place(map, key, hash);
     if (place != NULL) {
@@ -137,14 +147,17 @@ void *map_put(struct map *map, struct bytes key, void *value)
         map->entries[*place - 1].value = value;
         return before;
     }
+
     if (map->len == map->capacity)
         rebuild(map);
+
     struct map_entry *entry = &map->entries[map->len];
     *entry = (struct map_entry){.key_len = (uint32_t)key.len, .hash = hash, .value = value};
     if (key.len > KEY_INSIDE)
         entry->key.outside = alloc_copy(key.data, key.len);
     else if (key.len > 0)
         memcpy(entry->key.inside, key.data, key.len);
+
     table_add(map, hash, map->len);
     map->len++;
     map->count++;
@@ -156,6 +169,7 @@ void *map_remove(struct map *map, struct bytes key)
     uint32_t *place = find_place(map, key, hash_of(key));
     if (place == NULL)
         return NULL;
+
     struct map_entry *entry = &map->entries[*place - 1];
     void *ret = entry->value;
     entry_done(entry);

@@ -33,12 +33,14 @@ int name_compare(const char *a, const char *b)
 
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
 {
+    /* Without "NAME@", the name is the first label of the host. An IP address has no such label. */
     const char *at = strchr(text, '@');
     struct bytes name = bytes_of(text, at != NULL ? (size_t)(at - text) : strcspn(text, ".:"));
     if (at == NULL && (text[0] == '[' || strspn(text, "0123456789.") == strcspn(text, ":")))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s' has no host name, so it needs a name: NAME@HOST:PORT", text);
     if (!name_is_valid(name))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s': the name of a node must have " NAME_RULE, text);
+
     memcpy(ret_name, name.data, name.len);
     ret_name[name.len] = '\0';
     *ret_address = at != NULL ? at + 1 : text;

@@ -11,6 +11,7 @@ void node_set_add(struct node_set *set, uint32_t id)
         at++;
     if (set->count == NODE_SET_MAX || (at < set->count && set->ids[at] == id))
         return;
+
     memmove(&set->ids[at + 1], &set->ids[at], (set->count - at) * sizeof(id));
     set->ids[at] = id;
     set->count++;

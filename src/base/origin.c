@@ -53,15 +53,20 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
 {
     const uint8_t *at = header.data;
     ret_trace[0] = '\0';
+
     if (header.len < HEADER_BYTES || !is_hex(at, 2) || (at[0] == 'f' && at[1] == 'f'))
         return false;
+
+    /* Only a later version may have more fields. */
     bool is_first_version = at[0] == '0' && at[1] == '0';
     if (header.len > HEADER_BYTES && (is_first_version || at[HEADER_BYTES] != '-'))
         return false;
+
     if (at[TRACE_AT - 1] != '-' || at[PARENT_AT - 1] != '-' || at[FLAGS_AT - 1] != '-' ||
         !is_name(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_name(at + PARENT_AT, PARENT_BYTES) ||
         !is_hex(at + FLAGS_AT, 2))
         return false;
+
     memcpy(ret_trace, at + TRACE_AT, ORIGIN_TRACE_BYTES);
     ret_trace[ORIGIN_TRACE_BYTES] = '\0';
     return true;

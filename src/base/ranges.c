@@ -39,9 +39,11 @@ static void splice_one(struct ranges *ranges, size_t at, size_t old, struct rang
         ranges->capacity = ranges->capacity == 0 ? 8 : ranges->capacity * 2;
         ranges->items = alloc_resize(ranges->items, ranges->capacity, sizeof(struct range));
     }
+
     size_t behind = ranges->count - at - old;
     if (old != 1 && behind > 0)
         memmove(&ranges->items[at + 1], &ranges->items[at + old], behind * sizeof(struct range));
+
     ranges->items[at] = item;
     ranges->count = ranges->count + 1 - old;
 }
@@ -49,7 +51,7 @@ static void splice_one(struct ranges *ranges, size_t at, size_t old, struct rang
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 {
     assert(start <= end);
-    /* The - 1 and + 1 also merge ranges that only touch the new one. */
+    /* Find the items that overlap or touch the new range, and replace them with their union. */
     size_t at = ranges_first_ending_from(ranges, start == 0 ? 0 : start - 1);
     size_t after = at;
     struct range item = {start, end};

@@ -32,6 +32,7 @@ enum err retention_check_rule(const struct retention_rule *rule, struct why *why
         return why_set(why, ERR_BAD_PARAMETER, "'max_age' and 'max_idle' must be at most 100 years");
     if (!utf8_is_valid(rule->channel_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' must be UTF-8");
+
     enum err err = retention_check_name(rule->name, why);
     return err == OK ? selection_check(&filter, why) : err;
 }
@@ -41,6 +42,7 @@ enum err retention_check_rules(const struct retention_rules *rules, struct why *
     bool is_empty = rules->count == 0 && rules->holds.count == 0;
     if (rules->count > RULES_MAX || (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");
+
     enum err err = holds_check(&rules->holds, why);
     for (uint32_t i = 0; err == OK && i < rules->count; i++) {
         err = retention_check_rule(&rules->items[i], why);
@@ -83,6 +85,7 @@ bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct re
     return codec_is_done(&codec);
 }
 
+/* Lowers *limit to `other`. For both, 0 means no limit. */
 static void lower(uint64_t *limit, uint64_t other)
 {
     if (other != 0 && (*limit == 0 || other < *limit))
@@ -96,6 +99,7 @@ struct retention retention_of(const struct retention_rules *rules, struct channe
         if (!type_filter_matches(rule->channel_type, channel.type) ||
             !bytes_has_prefix(channel.id, rule->channel_prefix))
             continue;
+
         lower(&own.max_age_ms, rule->limits.max_age_ms);
         lower(&own.max_messages, rule->limits.max_messages);
         lower(&own.max_bytes, rule->limits.max_bytes);

@@ -5,11 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Checks the form of from_uid: names of a valid length, in ascending order and without duplicates. */
 static enum err check_users(struct bytes users, struct why *why)
 {
     struct bytes name, last = BYTES_NONE;
     if (users.len > 0 && users.data[users.len - 1] == SELECTION_SEPARATOR)
         return why_set(why, ERR_BAD_PARAMETER, "'from_uid' has an empty name");
+
     for (uint32_t count = 1; selection_next_user(&users, &name); count++, last = name)
         if (count > SELECTION_USERS_MAX || name.len > MESSAGE_FROM_UID_MAX_BYTES || bytes_compare(last, name) >= 0)
             return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have at most %d different names of 1 to %d bytes",
@@ -26,6 +28,7 @@ enum err selection_check(const struct selection *selection, struct why *why)
     if (!bytes_has_prefix(selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix,
                           selection->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the selection has channels outside the prefix of its token");
+
     enum err err = fields_check(selection_fields(selection), why);
     return err == OK ? check_users(selection->from_uid, why) : err;
 }
@@ -40,8 +43,10 @@ struct bytes selection_join_users(struct bytes *names, uint32_t count, struct ar
     size_t size = 0, len = 0;
     assert(count > 0);
     qsort(names, count, sizeof(*names), compare_names);
+
     for (uint32_t i = 0; i < count; i++)
         size += names[i].len + 1;
+
     uint8_t *joined = arena_alloc(arena, size);
     for (uint32_t i = 0; i < count; i++) {
         if (i > 0 && bytes_is_equal(names[i], names[i - 1]))
@@ -50,6 +55,8 @@ struct bytes selection_join_users(struct bytes *names, uint32_t count, struct ar
         len += names[i].len;
         joined[len++] = SELECTION_SEPARATOR;
     }
+
+    /* Leave out the separator after the last name. */
     return bytes_of(joined, len - 1);
 }
 
@@ -57,6 +64,7 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name)
 {
     if (users->len == 0)
         return false;
+
     const uint8_t *end = memchr(users->data, SELECTION_SEPARATOR, users->len);
     *ret_name = end == NULL ? *users : bytes_of(users->data, (size_t)(end - users->data));
     *users = end == NULL ? BYTES_NONE : bytes_of(end + 1, users->len - ret_name->len - 1);
@@ -66,7 +74,7 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name)
 bool selection_has_user(struct bytes users, struct bytes name)
 {
     while (users.len > 0) {
-        /* Split the list around the name that has its middle byte. */
+        /* Split the list around the name that contains its middle byte. */
         size_t start = users.len / 2;
         while (start > 0 && users.data[start - 1] != SELECTION_SEPARATOR)
             start--;
@@ -97,6 +105,7 @@ bool selection_has_channel(const struct selection *selection, struct channel cha
            bytes_has_prefix(channel.id, selection->channel_prefix);
 }
 
+/* Clears a name of the selection. If it was set, records `condition` in `withheld`. */
 static void withhold(struct selection *selection, struct bytes *name, uint8_t condition)
 {
     selection->withheld |= name->len > 0 ? condition : 0;

@@ -21,19 +21,24 @@ static bool is_valid_second(uint8_t first, uint8_t second)
     }
 }
 
-/* Length of the first code point, 0 if it is invalid. */
+/* Returns the length in bytes of the first code point, or 0 if it is invalid. left: the bytes from `at` on, at least
+ * 1. */
 static size_t point_len(const uint8_t *at, size_t left)
 {
     uint8_t first = at[0];
     if (first < 0x80)
         return 1;
+
+    /* A lower byte is a continuation byte, or begins an overlong encoding. A higher one is above U+10FFFF. */
     if (first < 0xc2 || first > 0xf4)
         return 0;
+
     size_t len = 2;
     if (first >= 0xf0)
         len = 4;
     else if (first >= 0xe0)
         len = 3;
+
     if (left < len || !is_valid_second(first, at[1]))
         return 0;
     for (size_t i = 2; i < len; i++)
@@ -55,6 +60,7 @@ bool utf8_is_valid(struct bytes bytes)
                 continue;
             }
         }
+
         size_t len = point_len(bytes.data + i, bytes.len - i);
         if (len == 0)
             return false;
@@ -79,6 +85,8 @@ bool utf8_has_control(struct bytes bytes)
         if (len == 0)
             return false;
         uint8_t first = bytes.data[i];
+
+        /* The C1 controls, U+0080 to U+009F, are encoded as 0xc2 and a byte below 0xa0. */
         if (first < 0x20 || first == 0x7f || (first == 0xc2 && bytes.data[i + 1] < 0xa0))
             found = true;
         i += len;
@@ -86,6 +94,7 @@ bool utf8_has_control(struct bytes bytes)
     return found;
 }
 
+/* Whether a code point is a control character, a line or paragraph separator, or changes the direction of text. */
 static bool is_unsafe(uint32_t code)
 {
     return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x61c || code == 0x200e || code == 0x200f ||
@@ -99,9 +108,12 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
         *ret_unsafe = 0xfffd;
         return 1;
     }
+
+    /* The first byte of a longer code point has 7 - len bits of it, and each further byte has 6. */
     uint32_t code = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);
+
     *ret_unsafe = is_unsafe(code) ? code : UTF8_SAFE;
     return len;
 }

@@ -10,6 +10,7 @@ enum err why_set(struct why *why, enum err err, const char *format, ...)
 {
     if (why == NULL)
         return err;
+
     va_list args;
     va_start(args, format);
     why->err = err;
@@ -22,12 +23,17 @@ enum err why_wrap(struct why *why, const char *format, ...)
 {
     if (why == NULL)
         return ERR_INTERNAL;
+
+    /* The context overwrites the text, so copy that first. */
     char inner[sizeof(why->text)];
     memcpy(inner, why->text, sizeof(inner));
+
     va_list args;
     va_start(args, format);
     int len = vsnprintf(why->text, sizeof(why->text), format, args);
     va_end(args);
+
+    /* Append ": " and as much of the old text as fits. The three bytes are those two characters and the NUL. */
     if (len >= 0 && (size_t)len + 3 < sizeof(why->text)) {
         size_t space = sizeof(why->text) - (size_t)len - 3;
         memcpy(why->text + len, ": ", 2);
