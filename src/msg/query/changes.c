@@ -139,7 +139,7 @@ static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, u
             *ret = err == OK ? message.seq : 0;
             low = middle + 1;
         }
-        step = MIN(step, MSG_SEQ_MAX) * 2 + 1;
+        step = MIN(step, MSG_SEQ_MAX) * 2 + 1; /* MIN prevents an overflow */
     }
     return OK;
 }
@@ -164,7 +164,11 @@ static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct wh
     struct view *view = &lookup->view;
     const struct msg_position *at = &lookup->at;
     *ret = false;
-    if (!view->exists || view->row.log_index > at->index || view->row.last_seq > at->seq || at->seq == MSG_SEQ_MAX)
+    if (!view->exists || at->seq == MSG_SEQ_MAX)
+        return OK;
+
+    bool row_is_newer = view->row.log_index > at->index || view->row.last_seq > at->seq;
+    if (row_is_newer)
         return OK;
 
     /* A send does not write the channel row, so look for a message after the reader's last one. */
@@ -180,9 +184,11 @@ static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct wh
 /* Reads lookup->state, unless an earlier call has done that. */
 static enum err need_state(struct changes_lookup *lookup, struct why *why)
 {
+    if (lookup->has_state)
+        return OK;
+
     const struct view *view = &lookup->view;
-    enum err err =
-        lookup->has_state ? OK : slot_read_state(view->store, view->snapshot, view->slot, &lookup->state, why);
+    enum err err = slot_read_state(view->store, view->snapshot, view->slot, &lookup->state, why);
     lookup->has_state = err == OK;
     return err;
 }
@@ -249,7 +255,8 @@ static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t 
 static enum err scan_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     const struct msg_position *at = &lookup->at;
-    bool is_due = index > at->index && (index <= at->scan_index || lookup->query->through_index != 0);
+    bool is_sent_after_scan = index > at->scan_index && lookup->query->through_index == 0;
+    bool is_due = index > at->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range);
     return is_due ? take_edit(lookup, seq, index) : OK;
 }
@@ -272,7 +279,8 @@ static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *w
     if (view->row.edited_count > 0)
         edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, MAX(from, view->first_seq),
                                  MSG_SEQ_MAX);
-    bool has_deleted_range = store_iter_next(iter), has_edit = edits != NULL && store_iter_next(edits);
+    bool has_deleted_range = store_iter_next(iter);
+    bool has_edit = edits != NULL && store_iter_next(edits);
 
     enum err err = OK;
     while (err == OK && (has_deleted_range || has_edit)) {
@@ -281,7 +289,8 @@ static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *w
         if (lookup->change->more)
             break;
 
-        if (has_deleted_range && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits))) {
+        bool range_is_next = has_deleted_range && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits));
+        if (range_is_next) {
             const struct row_deleted *row = store_iter_deleted_row(iter);
             drop(lookup, MAX(row->start, from), row->end);
             at->scan_seq = row->end;
@@ -340,8 +349,8 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
         /* An answer takes at least one record, so that the reader always makes progress. */
-        lookup->change->more = seen == RECORDS_MAX || (seen > 0 && is_full(lookup)) ||
-                               lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
+        bool is_at_limit = seen == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
+        lookup->change->more = is_at_limit || (seen > 0 && is_full(lookup));
         if (lookup->change->more)
             break;
 
@@ -371,9 +380,12 @@ static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
     struct view *view = &lookup->view;
     if (view->last_seq == 0)
         return drop_all(lookup, why);
+    if (!has_deletes(lookup))
+        return OK;
 
-    enum err err = has_deletes(lookup) ? need_state(lookup, why) : OK;
-    if (err == OK && has_deletes(lookup) && lookup->state.floor.index > lookup->at.index)
+    /* A reader below the floor needs a scan. A complete scan raises its log index, so test has_deletes again. */
+    enum err err = need_state(lookup, why);
+    if (err == OK && lookup->state.floor.index > lookup->at.index)
         err = scan_deleted_ranges(lookup, why);
     if (err != OK || lookup->change->more || !has_deletes(lookup))
         return err;
@@ -394,11 +406,15 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
     enum err err = drop_unrecorded(lookup, why);
-    if (!lookup->change->more)
-        at->scan_seq = 0;
-    lookup->change->start = *at;
+    if (lookup->change->more) {
+        lookup->change->start = *at;
+        return err;
+    }
 
-    if (err == OK && !lookup->change->more && has_deletes(lookup))
+    /* No scan is in progress, and the delete log has the rest. */
+    at->scan_seq = 0;
+    lookup->change->start = *at;
+    if (err == OK && has_deletes(lookup))
         err = read_records(lookup, why);
     if (!lookup->change->more)
         at->index = MAX(at->index, lookup->through_index);
@@ -513,8 +529,10 @@ static enum err finish(struct changes_lookup *lookup, const struct msg_reader *r
     drop_edits_of_messages(lookup);
     change->next = *at;
 
-    change->is_changed = reader->position.history != at->history || change->more || lookup->deleted.count > 0 ||
-                         change->records_count > 0 || change->edited_count > 0 || at->seq > change->start.seq;
+    bool is_new_reader = reader->position.history != at->history;
+    bool has_deletes_or_edits = lookup->deleted.count > 0 || change->records_count > 0 || change->edited_count > 0;
+    bool has_new_seqs = at->seq > change->start.seq;
+    change->is_changed = is_new_reader || has_deletes_or_edits || has_new_seqs || change->more;
     if (!change->is_changed)
         return OK;
 

@@ -57,7 +57,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, query->type, query->prefix, query->after);
-    while (err == OK && !more && store_iter_next(iter)) {
+    while (err == OK && store_iter_next(iter)) {
         if (count == limit || bytes > MSG_LIST_MAX_BYTES) {
             more = true;
             break;
@@ -70,7 +70,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
             err = view_load_readable(view, why);
         if (err == OK) {
             view_channel(view, &holds, arena, &channels[count]);
-            bytes += sizeof(*channels) + channels[count++].channel.id.len;
+            bytes += sizeof(*channels) + channels[count].channel.id.len;
+            count++;
         }
     }
 

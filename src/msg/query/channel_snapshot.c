@@ -51,7 +51,8 @@ enum err view_load_readable(struct view *view, struct why *why)
     uint64_t readable = 0, damaged = MSG_SEQ_MAX;
     struct found_message last = {0};
     while (damaged - readable > 1) {
-        uint64_t middle = readable + (damaged - readable) / 2, seq;
+        uint64_t middle = readable + (damaged - readable) / 2;
+        uint64_t seq;
         struct row_message row;
         enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, middle,
                                                  &view->scratch, &seq, &row);
@@ -161,11 +162,16 @@ void view_close(struct view *view)
 
 enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret, struct why *why)
 {
-    struct range known = view->row.longest_deleted;
-    struct row_deleted deleted_range = {.start = known.start, .end = known.end};
-    bool is_known = known.start != 0 && seq >= known.start && seq <= known.end;
-    enum err err = is_known ? OK : rows_find_deleted_range(view_rows(view), seq, &deleted_range);
+    /* The channel row has the longest deleted range, which saves a search. */
+    struct range longest = view->row.longest_deleted;
+    if (longest.start != 0 && seq >= longest.start && seq <= longest.end) {
+        *ret_found = true;
+        *ret = longest;
+        return OK;
+    }
 
+    struct row_deleted deleted_range;
+    enum err err = rows_find_deleted_range(view_rows(view), seq, &deleted_range);
     *ret_found = err == OK;
     if (err == OK)
         *ret = (struct range){deleted_range.start, deleted_range.end};
@@ -231,12 +237,15 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
      * ranges, so a count that stops early is at least MSG_UNREAD_EXACT. */
     uint64_t deleted = 0, walked = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
-    while (!*ret_is_lower_bound && store_iter_next(iter)) {
+    while (store_iter_next(iter)) {
         struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
         deleted += range_overlap(range, found);
-        *ret_is_lower_bound = ++walked > MSG_UNREAD_EXACT && found.end < range.end;
-        if (*ret_is_lower_bound)
+        walked++;
+        if (walked > MSG_UNREAD_EXACT && found.end < range.end) {
+            *ret_is_lower_bound = true;
             range.end = found.end;
+            break;
+        }
     }
 
     *steps += walked;
@@ -259,7 +268,8 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
 
         /* The channel row has the longest deleted range, so the search can jump over it without a read. */
         struct range longest = view->row.longest_deleted;
-        uint64_t next = (middle >= longest.start && middle <= longest.end ? longest.end : middle) + 1;
+        bool is_in_longest = middle >= longest.start && middle <= longest.end;
+        uint64_t next = is_in_longest ? longest.end + 1 : middle + 1;
         if (err == ERR_NOT_FOUND || message.seq < low) {
             low = next; /* all of [low, middle] are deleted */
         } else if (message.timestamp_ms < time_ms) {
@@ -343,7 +353,8 @@ uint64_t message_bytes(const struct row_message *row)
 
 void reverse_messages(struct msg_message *items, uint32_t count)
 {
-    for (uint32_t i = 0, k = count; i + 1 < k--; i++) {
+    for (uint32_t i = 0; i < count / 2; i++) {
+        uint32_t k = count - 1 - i;
         struct msg_message swap = items[i];
         items[i] = items[k];
         items[k] = swap;

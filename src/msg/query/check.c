@@ -78,7 +78,8 @@ static void PRINTF_LIKE(3, 4)
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
 
-    int id_len = (int)(MIN(channel.id.len, 64));
+    enum { SHOWN_ID_BYTES = 64 };
+    int id_len = (int)(MIN(channel.id.len, SHOWN_ID_BYTES));
     snprintf(check->ret->inconsistency, sizeof(check->ret->inconsistency), "slot %u channel %u/'%.*s': %s", check->slot,
              channel.type, id_len, id_len == 0 ? "" : (const char *)channel.id.data, text);
 }
@@ -96,9 +97,9 @@ static enum err count_bytes(struct row_check *check, size_t len, struct why *why
         return OK;
 
     check->reported_bytes = check->bytes;
-    return check->on_progress(check->bytes, check->arg)
-               ? OK
-               : why_set(why, ERR_INTERRUPTED, "the check of slot %u was ended", check->slot);
+    if (!check->on_progress(check->bytes, check->arg))
+        return why_set(why, ERR_INTERRUPTED, "the check of slot %u was ended", check->slot);
+    return OK;
 }
 
 static bool totals_is_equal(struct totals a, struct totals b)
@@ -109,6 +110,15 @@ static bool totals_is_equal(struct totals a, struct totals b)
 static enum err fault(const struct row_check *check, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of slot %u", what, check->slot);
+}
+
+/* Returns the result of a loop over rows: `err` of its body if that is an error, otherwise `done` of its iterator. */
+static enum err first_error(const struct row_check *check, enum err err, enum err done, const char *what,
+                            struct why *why)
+{
+    if (err != OK)
+        return err;
+    return done == OK ? OK : fault(check, done, what, why);
 }
 
 /* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
@@ -181,11 +191,20 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     walk->deleted_count += deleted_range->end - deleted_range->start + 1;
     walk->deleted_bytes += deleted_range->at_end.bytes - deleted_range->before_start.bytes;
     walk->totals = deleted_range->at_end;
-    walk->next_seq = walk->previous_end = deleted_range->end;
-    walk->next_seq++;
+    walk->previous_end = deleted_range->end;
+    walk->next_seq = deleted_range->end + 1;
 
     check_row_totals(check, walk);
     load_deleted_range(walk);
+}
+
+/* Moves to the next row of the index of edited messages, and returns whether it describes this edit. */
+static bool next_edit_matches(struct store_iter *edits, uint64_t seq, const struct row_edit *edit)
+{
+    if (!store_iter_next(edits) || store_iter_seq(edits) != seq)
+        return false;
+    const struct row_edit *indexed = store_iter_edit(edits);
+    return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess);
 }
 
 /* Checks the edit of message `seq` against the index of edited messages and the channel row. */
@@ -195,9 +214,7 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     /* The index is in seq order too, so its next row must be that of this message. */
     if (walk->edits == NULL)
         walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
-    if (!store_iter_next(walk->edits) || store_iter_seq(walk->edits) != seq ||
-        store_iter_edit(walk->edits)->log_index != edit->log_index ||
-        !totals_is_equal(store_iter_edit(walk->edits)->excess, edit->excess))
+    if (!next_edit_matches(walk->edits, seq, edit))
         report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
     if (edit->log_index > walk->row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
@@ -260,9 +277,9 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
                              walk->deleted_count, walk->row.deleted_count);
     }
 
-    struct range longest = walk->row.longest_deleted;
-    if (walk->noted.first_deleted_end != walk->row.first_deleted_end ||
-        walk->noted.longest_deleted.start != longest.start || walk->noted.longest_deleted.end != longest.end)
+    struct range stored = walk->row.longest_deleted, found = walk->noted.longest_deleted;
+    bool has_same_longest = found.start == stored.start && found.end == stored.end;
+    if (walk->noted.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
         report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
 
     if (walk->row.log_index > check->applied.index)
@@ -331,22 +348,24 @@ static enum err check_ttls(struct row_check *check, struct why *why)
 static enum err check_messages(struct row_check *check, struct why *why)
 {
     struct channel_check_walk walk = {0};
-    bool open = false;
+    bool is_walking = false;
     enum err err = OK;
     struct store_iter *iter = store_iter_slot_messages(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
 
         /* The rows of a channel are consecutive, so another channel ends the current walk. */
-        if (!open || !channel_is_equal(channel, walk.channel)) {
-            err = open ? end_walk(check, &walk, why) : OK;
-            open = false;
-            if (err == OK) {
-                err = begin_walk(check, &walk, channel, why);
-                open = err == OK;
-            }
+        if (is_walking && !channel_is_equal(channel, walk.channel)) {
+            is_walking = false;
+            err = end_walk(check, &walk, why);
             if (err != OK)
                 break;
+        }
+        if (!is_walking) {
+            err = begin_walk(check, &walk, channel, why);
+            if (err != OK)
+                break;
+            is_walking = true;
         }
 
         const struct row_message *row = store_iter_message(iter);
@@ -362,12 +381,13 @@ static enum err check_messages(struct row_check *check, struct why *why)
             err = count_bytes(check, row->body.payload.len, why);
     }
 
-    if (open) {
+    if (is_walking) {
         enum err ended = end_walk(check, &walk, why);
-        err = err == OK ? ended : err;
+        if (err == OK)
+            err = ended;
     }
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "messages", why);
+    return first_error(check, err, done, "messages", why);
 }
 
 /* Checks a channel without message rows. */
@@ -390,8 +410,8 @@ static enum err check_empty_channel(struct row_check *check, struct channel chan
 static enum err check_channels(struct row_check *check, struct why *why)
 {
     enum err err = OK;
-    struct store_iter *iter =
-        store_iter_channels(check->store, check->snapshot, check->slot, -1, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_channels(check->store, check->snapshot, check->slot, CHANNEL_TYPE_ANY,
+                                                  BYTES_NONE, (struct channel){0});
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         add_hash(check, row_channel_hash(check->slot, channel, store_iter_channel_row(iter)));
@@ -402,7 +422,7 @@ static enum err check_channels(struct row_check *check, struct why *why)
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "channels", why);
+    return first_error(check, err, done, "channels", why);
 }
 
 static enum err check_has_channel(struct row_check *check, struct channel channel, struct why *why)
@@ -433,7 +453,7 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "deleted ranges", why);
+    return first_error(check, err, done, "deleted ranges", why);
 }
 
 /* Checks that an index has the expected number of rows, because the digest does not cover indexes. Reading the whole
@@ -452,7 +472,7 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
     if (err == OK && done == OK && count != rows)
         report_inconsistency(check, (struct channel){0}, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
                              rows);
-    return err != OK || done == OK ? err : fault(check, done, name, why);
+    return first_error(check, err, done, name, why);
 }
 
 /* Adds the delete records to the digest, and checks them against the floor and the applied index. */
@@ -476,7 +496,7 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
     enum err done = store_iter_done(iter);
     if (err == OK && done == OK && kept_count != state->floor.kept_count)
         report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records below the floor", kept_count);
-    return err != OK || done == OK ? err : fault(check, done, "delete log", why);
+    return first_error(check, err, done, "delete log", why);
 }
 
 /* Adds the dedup rows to the digest. found[i] gets the count and the hash of the rows in state->generations[i]. */
@@ -508,7 +528,7 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "dedup rows", why);
+    return first_error(check, err, done, "dedup rows", why);
 }
 
 /* Checks that each dedup generation has exactly the rows that the slot's state says. */
@@ -594,7 +614,7 @@ static enum err check_users(struct row_check *check, struct why *why)
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : fault(check, done, "users", why);
+    return first_error(check, err, done, "users", why);
 }
 
 /* Reads the slot's state into *ret_state, and adds the replicated slot values to the digest. */

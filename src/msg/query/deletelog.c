@@ -55,21 +55,23 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
 
     uint64_t before = 0; /* log index of the previous record that the iterator returned */
     uint64_t after = floor_skip_removed(floor, query->since_index);
-    struct store_iter *iter = after == UINT64_MAX ? NULL
-                                                  : store_iter_delete_log(msg->store, snapshot, query->slot,
-                                                                          query->channel, after + 1, UINT64_MAX);
+    struct store_iter *iter = NULL;
+    if (after != UINT64_MAX)
+        iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         bool wanted = is_wanted(query, row);
 
         /* Records that do not match count too, so that a narrow filter cannot make one query read the whole log. */
-        more = seen++ == SEEN_MAX || bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
+        bool is_full = bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
+        more = is_full || seen == SEEN_MAX;
         if (more)
             break;
+        seen++;
 
-        if (wanted && count == capacity)
-            records = arena_grow(arena, records, count, &capacity, sizeof(*records));
         if (wanted) {
+            if (count == capacity)
+                records = arena_grow(arena, records, count, &capacity, sizeof(*records));
             delete_record_copy(arena, query->slot, row, &records[count++]);
             bytes += sizeof(*records) + row->ranges_count * sizeof(struct range);
         }
@@ -123,11 +125,13 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
 
     struct msg_deletes_sum sum = {0};
     uint64_t after = floor_skip_removed(floor, since_index);
-    struct store_iter *iter =
-        after >= through_index ? NULL : store_iter_delete_log(msg->store, NULL, slot, NULL, after + 1, through_index);
+    struct store_iter *iter = NULL;
+    if (after < through_index)
+        iter = store_iter_delete_log(msg->store, NULL, slot, NULL, after + 1, through_index);
     while (sum.count < max && iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
-        sum.oldest_ms = sum.count == 0 ? row->deleted_at_ms : sum.oldest_ms;
+        if (sum.count == 0)
+            sum.oldest_ms = row->deleted_at_ms;
         sum.last_index = row->log_index;
         sum.messages += row->deleted_count;
         sum.count++;

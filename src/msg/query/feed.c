@@ -155,14 +155,20 @@ static uint64_t id_in(const struct feed_walk *walk, const struct recent_change *
     return message_id_of(walk->view.slot, change->index, change->position + offset);
 }
 
+/* Whether a change has only messages that the reader does not need: it has them, or their channel was forgotten. */
+static bool is_needless(const struct feed_walk *walk, const struct recent_change *change)
+{
+    if (change->count == 0) /* a delete */
+        return false;
+    return change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id;
+}
+
 /* Copies a change to `taken` if the reader needs it. A recent_visitor. */
 static bool take_change(void *arg, const struct recent_change *change)
 {
     struct taken *taken = arg;
     struct feed_walk *walk = taken->walk;
-    bool is_done = change->count > 0 &&
-                   (change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id);
-    if (is_done || !may_match(walk->query->filter, change->channel))
+    if (is_needless(walk, change) || !may_match(walk->query->filter, change->channel))
         return true;
 
     /* The rest is left for the next query, so only the entries before this one are complete. */
@@ -197,7 +203,10 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
 {
     struct view *view = &walk->view;
     enum err err = view_move(view, change->channel, why);
-    for (uint32_t i = 0; err == OK && i < change->count && !is_full(walk); i++) {
+    if (err != OK)
+        return err;
+
+    for (uint32_t i = 0; i < change->count && !is_full(walk); i++) {
         struct row_message row;
         if (id_in(walk, change, i) <= walk->at.sent_id)
             continue;
@@ -206,14 +215,15 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
         /* A message that was deleted since has no row, and gets no event. */
         err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scratch,
                                 &row);
+        if (err != OK && err != ERR_NOT_FOUND)
+            return view_fault(view, err, "a message", change->seq + i, why);
         if (err == OK) {
             struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
             message_copy(walk->arena, change->seq + i, &row, message);
             add_event(walk, (struct feed_event){FEED_MESSAGE, view->channel, view->row.number, .message = message});
         }
-        err = err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a message", change->seq + i, why);
     }
-    return err;
+    return OK;
 }
 
 /* Turns the taken changes into events, and advances the reader's log index past the entries that are complete. */
@@ -253,10 +263,9 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
 
     /* If the delete log does not reach back to the reader, this phase sends nothing, and CHANNELS sends the deletes. */
     scan->repairs = walk->state.floor.index > after;
-    struct store_iter *iter =
-        scan->repairs || after >= scan->target
-            ? NULL
-            : store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
+    struct store_iter *iter = NULL;
+    if (!scan->repairs && after < scan->target)
+        iter = store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
 
     bool more = false;
     enum err err = OK;
@@ -269,7 +278,9 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
     if (!more)
         begin_phase(walk, FEED_CHANNELS);
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
+    if (err == OK && done != OK)
+        return why_set(why, done, "cannot read the delete log of slot %u", view->slot);
+    return err;
 }
 
 static struct store_iter *open_channels(struct feed_walk *walk, struct feed_filter filter, struct channel after)
@@ -336,11 +347,13 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
 static void add_change(struct feed_walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
 {
     /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
-    if (walk->at.scan.repairs && change->deleted_count > 0)
-        add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
-                                            .ranges_count = change->deleted_count});
-    for (uint32_t i = 0; walk->at.scan.repairs && i < change->edited_count; i++)
-        add_event(walk, (struct feed_event){FEED_EDIT, channel, number, .message = &change->edited[i]});
+    if (walk->at.scan.repairs) {
+        if (change->deleted_count > 0)
+            add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
+                                                .ranges_count = change->deleted_count});
+        for (uint32_t i = 0; i < change->edited_count; i++)
+            add_event(walk, (struct feed_event){FEED_EDIT, channel, number, .message = &change->edited[i]});
+    }
 
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
@@ -356,7 +369,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     const struct feed_query *query = walk->query;
     struct feed_scan *scan = &walk->at.scan;
     struct channel_batch batch;
-    enum err err = scan->number != 0 && walk->at.at.id.len == 0 ? find_name(walk, why) : OK;
+    bool lacks_name = scan->number != 0 && walk->at.at.id.len == 0;
+    enum err err = lacks_name ? find_name(walk, why) : OK;
     if (err == OK)
         err = list_batch(walk, &batch, why);
     if (err != OK)
@@ -396,7 +410,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
 static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
     uint64_t end = message_id_of(0, walk->view.applied.index + 1, 0);
-    struct store_iter *iter = open_channels(walk, (struct feed_filter){.type = -1}, (struct channel){0});
+    struct store_iter *iter = open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, (struct channel){0});
     while (store_iter_next(iter))
         if (store_iter_channel_row(iter)->number > walk->at.scan.number)
             buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
@@ -413,7 +427,8 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     struct buf list = BUF_INIT;
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
-    size_t all = list.len / sizeof(*numbers), taken = MIN(all, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    size_t all = list.len / sizeof(*numbers);
+    size_t taken = MIN(all, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
     struct range *gaps = arena_alloc(walk->arena, taken * sizeof(*gaps));
     uint32_t count = 0;
@@ -459,7 +474,8 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     const struct feed_scan *scan = &walk->at.scan;
     if (MAX(walk->at.index, scan->target) > view->applied.index)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is ahead of slot %u", view->slot);
-    if (walk->query->max_items == 0 || (walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN))
+    bool is_up_to_date = walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN;
+    if (walk->query->max_items == 0 || is_up_to_date)
         return OK;
 
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &walk->state, why);

@@ -43,6 +43,16 @@ static enum err find_delete_index(struct view *view, uint64_t seq, struct range 
     return err == ERR_NOT_FOUND ? OK : view_fault(view, err, "the delete log", seq, why);
 }
 
+/* Says in why for which reason the channel has never had a message with this seq. */
+static void explain_unused_seq(const struct view *view, uint64_t seq, struct why *why)
+{
+    if (skipped_in(view->row.skipped, (struct range){seq, seq}) > 0)
+        why_set(why, ERR_SEQ_NOT_FOUND, "seq %" PRIu64 " was skipped by a restore, or belongs to a forgotten channel",
+                seq);
+    else
+        why_set(why, ERR_SEQ_NOT_FOUND, "seq %" PRIu64 " is above the last seq, %" PRIu64, seq, view->last_seq);
+}
+
 enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
                          struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
                          struct why *why)
@@ -65,14 +75,11 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     if (err == OK) {
         message_copy(arena, seq, &row, ret);
     } else if (err == ERR_SEQ_DELETED) {
-        enum err found = find_delete_index(&view, seq, deleted_range, &delete_index, why);
-        err = found == OK ? why_set(why, ERR_SEQ_DELETED, "seq %" PRIu64 " was deleted", seq) : found;
+        err = find_delete_index(&view, seq, deleted_range, &delete_index, why);
+        if (err == OK)
+            err = why_set(why, ERR_SEQ_DELETED, "seq %" PRIu64 " was deleted", seq);
     } else if (err == ERR_SEQ_NOT_FOUND) {
-        bool is_skipped = skipped_in(view.row.skipped, (struct range){seq, seq}) > 0;
-        why_set(why, err,
-                is_skipped ? "seq %" PRIu64 " was skipped by a restore, or belongs to a forgotten channel"
-                           : "seq %" PRIu64 " is above the last seq, %" PRIu64,
-                seq, view.last_seq);
+        explain_unused_seq(&view, seq, why);
     }
 
     if (ret_delete_index != NULL)
@@ -152,7 +159,7 @@ static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
 
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
-        return view_fault(view, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "a message", seq, why);
+        return view_fault(view, err, "a message", seq, why);
     take(picker, seq, &row);
     return OK;
 }
@@ -193,9 +200,11 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 
     struct picker picker;
     picker_init(&picker, &view, arena);
-    for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++)
-        if (sorted[i] >= query->number && (i == 0 || sorted[i] != sorted[i - 1]))
+    for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
+        bool is_repeated = i > 0 && sorted[i] == sorted[i - 1];
+        if (sorted[i] >= query->number && !is_repeated)
             err = pick(&picker, sorted[i], why);
+    }
 
     err = picker_end(&picker, err, ret, why);
     view_close(&view);
@@ -252,11 +261,13 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
 
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
         const struct msg_message *one = &page.messages[i];
-        if (one->body.client_msg_no.len > 0 &&
-            bsearch(&one->body.client_msg_no, names, query->names_count, sizeof(*names), compare_names) != NULL)
-            take(picker, one->seq,
-                 &(struct row_message){
-                     .message_id = one->message_id, .timestamp_ms = one->timestamp_ms, .body = one->body});
+        const struct bytes *name = &one->body.client_msg_no;
+        if (name->len == 0 || bsearch(name, names, query->names_count, sizeof(*names), compare_names) == NULL)
+            continue;
+
+        const struct row_message row = {
+            .message_id = one->message_id, .timestamp_ms = one->timestamp_ms, .body = one->body};
+        take(picker, one->seq, &row);
     }
     arena_done(&arena);
 

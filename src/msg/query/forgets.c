@@ -42,8 +42,10 @@ static enum err consider(struct forget_planner *planner, struct channel channel,
 {
     const struct msg_forgets_query *query = planner->query;
     uint64_t created = message_id_log_index(row->number);
-    if (row->deleted_count != row->last_seq || created >= query->below_index ||
-        !selection_has_channel(&query->selection, channel))
+    bool has_messages = row->deleted_count != row->last_seq;
+    if (has_messages || created >= query->below_index)
+        return OK;
+    if (!selection_has_channel(&query->selection, channel))
         return OK;
 
     /* A send does not write the channel row, so the channel may have messages that the row does not count. */
@@ -81,7 +83,9 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    if (err == OK && done != OK)
+        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    return err;
 }
 
 /*
@@ -107,8 +111,10 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
         err = store_get_channel(view->store, view->snapshot, view->slot, channel, &view->value, &row);
         if (err == OK)
             err = consider(planner, channel, &row, why);
+        else if (err == ERR_NOT_FOUND)
+            err = OK;
         else
-            err = err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a channel of slot %u", view->slot);
+            why_set(why, err, "cannot read a channel of slot %u", view->slot);
     }
     return err;
 }

@@ -29,7 +29,8 @@ static enum err count_deletes(struct job_source source, uint64_t cancelled, stru
     for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_own = bytes_is_equal(record->origin.request_id, item->job);
-        others += !is_own && record->log_index > cancelled;
+        if (!is_own && record->log_index > cancelled)
+            others++;
 
         /* The record that removes a forgotten channel (trace.is_last) does not count as a delete of the job. */
         if (is_own && !record->trace.is_last) {
@@ -106,7 +107,8 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
 
     if (err == OK) {
         *ret = item_of(slot, &row);
-        err = counts_deletes ? count_deletes(source, UINT64_MAX, ret) : OK;
+        if (counts_deletes)
+            err = count_deletes(source, UINT64_MAX, ret);
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -217,12 +219,14 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
         return false;
 
     struct msg_delete_job item = describe(listing, row);
-    bool is_running = row->state == DELETE_JOB_RUNNING, is_done = delete_job_is_finished(row->state);
+    bool is_running = row->state == DELETE_JOB_RUNNING;
+    bool is_done = delete_job_is_finished(row->state);
+    bool is_settled = item.is_purged_everywhere && item.is_confirmed;
     switch (query->list) {
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_done);
     case MSG_JOBS_OPEN:
-        return is_running || row->is_partial || (is_done && !(item.is_purged_everywhere && item.is_confirmed));
+        return is_running || row->is_partial || (is_done && !is_settled);
     default:
         return true;
     }
@@ -301,7 +305,7 @@ static bool add_unless_erased(void *arg, const struct job_entry *entry)
 /* Collects the jobs that may belong to the list from the indexes. A job can be collected twice. */
 static enum err find_candidates(struct job_page_search *listing)
 {
-    uint8_t list = listing->query->list;
+    enum msg_jobs_list list = listing->query->list;
     if (list == MSG_JOBS_HELD)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
 
@@ -485,7 +489,8 @@ static bool pass_if_old(void *arg, const struct row_delete_job *row)
 
     if (row->changed_ms < old->young_ms)
         old->last_old = row->changed_index;
-    return ++old->examined < EXAMINED_MAX;
+    old->examined++;
+    return old->examined < EXAMINED_MAX;
 }
 
 enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t young_ms,
@@ -618,7 +623,8 @@ static bool take_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
-    first->job_ms = MAX(row->ended_index > first->above ? row->began_ms : row->changed_ms, 1);
+    uint64_t since_ms = row->ended_index > first->above ? row->began_ms : row->changed_ms;
+    first->job_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
 }
 

@@ -71,7 +71,8 @@ static void list_deleted(struct pager *pager, struct range range)
 
 static void reverse_ranges(struct range *items, uint32_t count)
 {
-    for (uint32_t i = 0, k = count; i + 1 < k--; i++) {
+    for (uint32_t i = 0; i < count / 2; i++) {
+        uint32_t k = count - 1 - i;
         struct range swap = items[i];
         items[i] = items[k];
         items[k] = swap;
@@ -112,12 +113,16 @@ static void step_past(struct pager *pager, uint64_t seq)
     pager->at = pager->descending ? seq - 1 : seq + 1;
 }
 
+/* Whether the page has already moved beyond this range. */
+static bool has_passed(const struct pager *pager, struct range range)
+{
+    return pager->descending ? range.start > pager->at : range.end < pager->at;
+}
+
 /* Skips and lists the deleted range at pager->at. Returns false if there is none. */
 static bool skip_deleted_range(struct pager *pager)
 {
-    /* Pass the deleted ranges that the page has left behind. */
-    while (pager->has_deleted_range &&
-           (pager->descending ? pager->deleted_range.start > pager->at : pager->deleted_range.end < pager->at))
+    while (pager->has_deleted_range && has_passed(pager, pager->deleted_range))
         next_deleted_range(pager);
     if (!pager->has_deleted_range || pager->at < pager->deleted_range.start || pager->at > pager->deleted_range.end)
         return false;
@@ -126,15 +131,12 @@ static bool skip_deleted_range(struct pager *pager)
     add_deleted(pager, range);
 
     /* Continue after the range, which may extend beyond the window. */
-    uint64_t edge = pager->descending ? range.start : range.end;
-    if (pager->descending && edge < pager->from)
-        edge = pager->from;
-    else if (!pager->descending && edge > pager->to)
-        edge = pager->to;
+    uint64_t edge = pager->descending ? MAX(range.start, pager->from) : MIN(range.end, pager->to);
     step_past(pager, edge);
 
     /* After a short deleted range, stepping to the next row is faster than a seek. */
-    pager->moved = pager->moved || range.end - range.start >= STEP_MAX_SEQS;
+    if (range.end - range.start >= STEP_MAX_SEQS)
+        pager->moved = true;
     return true;
 }
 
@@ -167,8 +169,9 @@ static enum err find_message(struct pager *pager, struct why *why)
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
 
-    return store_iter_seq(pager->rows) == pager->at ? OK
-                                                    : view_fault(pager->view, ERR_CORRUPT, "a message", pager->at, why);
+    if (store_iter_seq(pager->rows) != pager->at)
+        return view_fault(pager->view, ERR_CORRUPT, "a message", pager->at, why);
+    return OK;
 }
 
 /* Adds the message at pager->at. Sets *ret_full and adds nothing if it exceeds max_bytes. */
@@ -176,12 +179,18 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
 {
     struct view *view = pager->view;
     struct row_message single;
-    enum err err = pager->descending ? store_get_message(view->store, view->snapshot, view->slot, view->channel,
-                                                         pager->at, &view->scratch, &single)
-                                     : find_message(pager, why);
-    if (err != OK)
-        return pager->descending ? view_fault(view, err, "a message", pager->at, why) : err;
-    const struct row_message *row = pager->descending ? &single : store_iter_message(pager->rows);
+    const struct row_message *row = &single;
+    if (pager->descending) {
+        enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, pager->at,
+                                         &view->scratch, &single);
+        if (err != OK)
+            return view_fault(view, err, "a message", pager->at, why);
+    } else {
+        enum err err = find_message(pager, why);
+        if (err != OK)
+            return err;
+        row = store_iter_message(pager->rows);
+    }
 
     /* The first message is taken at any size, so that a reader always makes progress. */
     uint64_t bytes = message_bytes(row);
@@ -308,7 +317,7 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
             if (deleted_ranges == pager->deleted_max)
                 break;
             deleted_ranges++;
-            high = pager->deleted_range.start > pager->from ? pager->deleted_range.start - 1 : pager->from - 1;
+            high = MAX(pager->deleted_range.start, pager->from) - 1;
             next_deleted_range(pager);
             continue;
         }
@@ -320,7 +329,7 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
         uint64_t below = pager->from - 1;
         if (pager->has_deleted_range && pager->deleted_range.end > below)
             below = pager->deleted_range.end;
-        uint64_t taken = high - below < left ? high - below : left;
+        uint64_t taken = MIN(high - below, left);
         left -= taken;
         high -= taken;
     }
@@ -403,7 +412,8 @@ static enum err cut_times(struct pager *pager, const struct msg_page_query *quer
         enum err err = view_last_before(pager->view, from, to, query->since_ms, &seq, why);
         if (err != OK)
             return err;
-        from = seq != 0 ? seq + 1 : from;
+        if (seq != 0)
+            from = seq + 1;
     }
 
     if (query->until_ms != 0 && query->until_ms != UINT64_MAX) {
@@ -451,8 +461,9 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
-    bool reaches = (query->to_seq == 0 || query->to_seq >= page->last_seq) && query->from_seq <= seq &&
-                   (!page->more || query->descending || query->newest);
+    bool is_in_window = (query->to_seq == 0 || query->to_seq >= page->last_seq) && query->from_seq <= seq;
+    bool has_end_of_window = !page->more || query->descending || query->newest;
+    bool reaches = is_in_window && has_end_of_window;
     if (!reaches || page->damaged_count == MSG_PAGE_MAX_DELETED)
         return;
 
@@ -502,8 +513,11 @@ static enum err find_channel(struct view *view, struct msg *msg, const struct ms
         return err;
 
     err = view_load_bounds(view, why);
-    *ret_has_damaged_tail = err == ERR_CORRUPT && query->lists_damaged;
-    return *ret_has_damaged_tail ? view_load_readable(view, why) : err;
+    if (err == ERR_CORRUPT && query->lists_damaged) {
+        *ret_has_damaged_tail = true;
+        return view_load_readable(view, why);
+    }
+    return err;
 }
 
 enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret,

@@ -75,6 +75,11 @@ static void plan_delete(struct limits_plan *plan, uint64_t through, const char *
     plan->planned_for.bytes = is_by_size ? bytes_in(plan->view) : 0;
 }
 
+static bool deletes_something(const struct limits_plan *plan)
+{
+    return plan->view->first_seq != 0 && plan->through_seq >= plan->view->first_seq;
+}
+
 /* Plans the delete for the limit max_messages. */
 static enum err by_count(struct limits_plan *plan, struct why *why)
 {
@@ -103,13 +108,13 @@ static enum err by_age(struct limits_plan *plan, struct why *why)
                                       &view->scratch, &first);
     if (read == OK && !is_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
+    if (read != OK && read != ERR_CORRUPT)
+        return view_fault(view, read, "a message", view->first_seq, why);
 
-    enum err err = OK;
-    if (read == OK || read == ERR_CORRUPT)
-        err = view_last_before(view, view->first_seq, view->last_seq, plan->now_ms - MIN(age_ms, plan->now_ms), &end,
-                               why);
+    uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
+    enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &end, why);
     if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
-        err = view_fault(view, read == OK ? ERR_CORRUPT : read, "a message", view->first_seq, why);
+        err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
     plan_delete(plan, end, "max_age", false);
     return err;
 }
@@ -148,11 +153,17 @@ struct breaks {
     uint64_t before, at_end, bytes;
 };
 
+static bool deleted_range_is_next(const struct breaks *at)
+{
+    if (!at->has_deleted_range)
+        return false;
+    return !at->has_edit || store_iter_seq(at->deleted_ranges) < store_iter_seq(at->edits);
+}
+
 /* Moves to the next break. ERR_NOT_FOUND: there are no more. */
 static enum err next_break(struct view *view, struct breaks *at)
 {
-    /* Take the deleted range or the edit, whichever has the lower seq. */
-    if (at->has_deleted_range && (!at->has_edit || store_iter_seq(at->deleted_ranges) < store_iter_seq(at->edits))) {
+    if (deleted_range_is_next(at)) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(at->deleted_ranges);
         at->seqs = (struct range){deleted_range->start, deleted_range->end};
         at->before = deleted_range->before_start.bytes;
@@ -199,18 +210,24 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
 
     enum err err = OK;
     *ret_seq = 0;
-    while (*ret_seq == 0 && (err = next_break(view, &at)) == OK) {
+    while (*ret_seq == 0) {
+        err = next_break(view, &at);
+        if (err != OK)
+            break;
+
         uint64_t run = at.seqs.start > from ? at.before - base : 0;
-        if (run >= excess) {
+        if (run >= excess) { /* the run before this break frees enough */
             to = at.seqs.start - 1;
             total = at.before;
             break;
         }
 
-        if (run + at.bytes >= excess || at.edits_count == EDITS_MAX)
+        if (run + at.bytes >= excess) {
             *ret_seq = at.seqs.end;
-        if (*ret_seq != 0 && run + at.bytes < excess)
+        } else if (at.edits_count == EDITS_MAX) {
+            *ret_seq = at.seqs.end;
             *due_ms = 0;
+        }
 
         excess -= run + at.bytes;
         from = at.seqs.end + 1;
@@ -225,9 +242,12 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
         return view_fault(view, err, "deleted ranges and edits", from, why);
     }
 
-    /* Unless the seq was that of a break, it is inside the run from `from` to `to`. */
-    if (*ret_seq != 0 || from > to || total - base < excess)
-        return OK; /* if the totals are inconsistent, msg_recompute will report it */
+    if (*ret_seq != 0)
+        return OK;
+
+    /* The seq is inside the run from `from` to `to`. If the totals contradict that, msg_recompute will report it. */
+    if (from > to || total - base < excess)
+        return OK;
     return find_in_run(view, from, to, base, excess, ret_seq, why);
 }
 
@@ -253,6 +273,19 @@ static uint64_t idle_since_ms(const struct limits_plan *plan)
     return MAX(since_ms, plan->restored_ms);
 }
 
+/* Returns whether the channel is over the limit max_idle. If it will be later, lowers plan->due_ms to that time. */
+static bool is_idle(struct limits_plan *plan)
+{
+    uint64_t idle_ms = plan->limits.max_idle_ms;
+    if (idle_ms == 0 || !is_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms))
+        return false;
+    if (!plan->protects_imports)
+        return true;
+
+    /* The old messages may be the first part of an import that is still running (MSG_IMPORT_MS). */
+    return is_due(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
+}
+
 /* Plans the delete that the limits require now, and the time of the next check. The limit that deletes most gives
  * the reason. */
 static enum err make_plan(struct limits_plan *plan, struct why *why)
@@ -268,10 +301,7 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
         return OK;
 
     /* An idle channel loses all its messages. The delete applies only if no message has arrived since (last_seq). */
-    uint64_t idle_ms = limits->max_idle_ms;
-    if (idle_ms != 0 && is_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms) &&
-        (!plan->protects_imports ||
-         is_due(plan->now_ms, view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms))) {
+    if (is_idle(plan)) {
         plan_delete(plan, view->last_seq, "max_idle", false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
@@ -343,7 +373,7 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
         return err;
 
     item->due.due_ms = plan.due_ms;
-    if (view->first_seq != 0 && plan.through_seq >= view->first_seq) {
+    if (deletes_something(&plan)) {
         struct command *command =
             add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
         command->flags = COMMAND_PLANNED;
@@ -388,7 +418,8 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
     struct checker *checker = walk->checker;
     struct msg_due *due = walk->due;
     uint64_t now_ms = checker->query->now_ms;
-    uint64_t ttl_ms = row->ttl_s * UINT64_C(1000), timestamp_ms = row->expires_ms - ttl_ms;
+    uint64_t ttl_ms = row->ttl_s * UINT64_C(1000);
+    uint64_t timestamp_ms = row->expires_ms - ttl_ms;
 
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
@@ -501,6 +532,14 @@ static void find_next_ttls(const struct view *view, struct channel after, struct
     ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, arena, &ret->channel);
 }
 
+/* Orders channels as their keys do: by type, and then by id. */
+static bool sorts_before(struct channel a, struct channel b)
+{
+    if (a.type != b.type)
+        return a.type < b.type;
+    return bytes_compare(a.id, b.id) < 0;
+}
+
 /* Returns whether the view's channel may have rows in the ttl index. Call it for the channels in ascending order: it
  * moves *next on. */
 static bool may_have_ttls(const struct view *view, struct arena *arena, struct next_ttls *next)
@@ -508,8 +547,7 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct n
     struct channel channel = view->channel;
     if (next->err != OK)
         return next->err != ERR_NOT_FOUND;
-    if (channel.type != next->channel.type ? channel.type < next->channel.type
-                                           : bytes_compare(channel.id, next->channel.id) < 0)
+    if (sorts_before(channel, next->channel))
         return false;
 
     find_next_ttls(view, channel, arena, next);
@@ -521,8 +559,8 @@ static enum err scan(struct checker *checker, struct why *why)
 {
     struct view *view = &checker->view;
     struct msg_expired *ret = checker->ret;
-    struct store_iter *iter =
-        store_iter_channels(view->store, view->snapshot, view->slot, -1, BYTES_NONE, checker->query->after);
+    struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot, CHANNEL_TYPE_ANY, BYTES_NONE,
+                                                  checker->query->after);
     store_iter_skip_damaged(iter);
     struct next_ttls next;
     find_next_ttls(view, checker->query->after, checker->arena, &next);
@@ -536,7 +574,8 @@ static enum err scan(struct checker *checker, struct why *why)
         err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next), why);
 
         /* Keep the channel in the result only if it will need a check, or is damaged. */
-        ret->count -= item->due.due_ms == MSG_NEVER && !item->is_damaged;
+        if (item->due.due_ms == MSG_NEVER && !item->is_damaged)
+            ret->count--;
 
         if (rows == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
@@ -546,9 +585,9 @@ static enum err scan(struct checker *checker, struct why *why)
 
     enum err done = store_iter_done(iter);
     ret->has_damage = done == ERR_CORRUPT;
-    return err != OK || done == OK || ret->has_damage
-               ? err
-               : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    if (err == OK && done != OK && !ret->has_damage)
+        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    return err;
 }
 
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
@@ -587,7 +626,7 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
     struct limits_plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);
-    if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)
+    if (err != OK || !deletes_something(&plan))
         return err;
 
     uint64_t count;
@@ -623,7 +662,9 @@ static enum err count_channels(struct view *view, const struct msg_rules_query *
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    if (err == OK && done != OK)
+        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    return err;
 }
 
 /* ---- the dry run of lifting a hold --------------------------------------------------------------- */
@@ -696,7 +737,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
-    if (err == OK && place.from_ms == 0 && view->first_seq != 0 && plan.through_seq >= view->first_seq)
+    if (err == OK && place.from_ms == 0 && deletes_something(&plan))
         err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages, &(uint64_t){0}, why);
 
     struct ttl_count ttls = {.lift = lift, .through_seq = plan.through_seq, .why = why};
@@ -708,7 +749,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
 
     messages += ttls.messages;
     ret->messages += messages;
-    ret->channels += messages > 0 && !place.is_counted;
+    if (messages > 0 && !place.is_counted)
+        ret->channels++;
     ret->ttls = (struct msg_ttl_place){ttls.stop_ms, place.is_counted || messages > 0};
     return err;
 }
@@ -736,7 +778,9 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     }
 
     enum err done = store_iter_done(iter);
-    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    if (err == OK && done != OK)
+        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    return err;
 }
 
 /* Counts the messages that would be deleted without the hold query->lifted. */
@@ -774,10 +818,12 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
         return err;
 
     err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
-    if (err == OK && query != NULL && query->counts)
-        err = count_channels(&view, query, arena, ret, why);
-    else if (err == OK && query != NULL && query->lifted.len > 0)
-        err = count_lifted(&view, query, arena, ret, why);
+    if (err == OK && query != NULL) {
+        if (query->counts)
+            err = count_channels(&view, query, arena, ret, why);
+        else if (query->lifted.len > 0)
+            err = count_lifted(&view, query, arena, ret, why);
+    }
     view_close(&view);
     return err;
 }

@@ -33,7 +33,7 @@ struct selected_search {
 };
 
 /* Prepares a new iterator for the query, and returns it. */
-static struct store_iter *begin(const struct selected_search *walk, struct store_iter *iter)
+static struct store_iter *begin_iter(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
         store_iter_skip_damaged(iter);
@@ -41,7 +41,7 @@ static struct store_iter *begin(const struct selected_search *walk, struct store
 }
 
 /* Closes an iterator. With skips_damaged, a damaged row is noted in the answer, and is no error. */
-static enum err end(const struct selected_search *walk, struct store_iter *iter)
+static enum err end_iter(const struct selected_search *walk, struct store_iter *iter)
 {
     enum err err = store_iter_done(iter);
     bool is_skipped = err == ERR_CORRUPT && walk->query->skips_damaged;
@@ -52,16 +52,18 @@ static enum err end(const struct selected_search *walk, struct store_iter *iter)
 static bool is_full(const struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
-    return walk->rows >= (query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max) ||
-           (query->limit != 0 && walk->found >= query->limit) ||
-           walk->bytes >= (query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes);
+    uint64_t rows_max = query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max;
+    uint64_t max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes;
+    bool is_at_limit = query->limit != 0 && walk->found >= query->limit;
+    return walk->rows >= rows_max || is_at_limit || walk->bytes >= max_bytes;
 }
 
 /* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
 static bool is_past(const struct msg_selection_query *query, const struct row_message *row)
 {
-    return (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index) ||
-           (query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms);
+    if (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index)
+        return true;
+    return query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms;
 }
 
 /* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
@@ -86,8 +88,8 @@ static bool add_range(struct selected_search *walk, struct msg_selected_channel 
 
 /* Adds a selected message to the channel's answer. Returns false, and adds nothing, if the channel cannot take
  * another range. */
-static bool add(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
-                const struct row_message *row)
+static bool add_message(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
+                        const struct row_message *row)
 {
     bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
     if (wants_ranges && !add_range(walk, channel, seq))
@@ -155,15 +157,17 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (err != OK)
         return err;
 
-    struct store_iter *iter =
-        begin(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
+    struct store_iter *iter = begin_iter(
+        walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_past(walk->query, row))
             break;
 
         bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
-        ret->more = is_full(walk) || (is_selected && !add(walk, &channel, store_iter_seq(iter), row));
+        ret->more = is_full(walk);
+        if (!ret->more && is_selected)
+            ret->more = !add_message(walk, &channel, store_iter_seq(iter), row);
         if (ret->more) {
             ret->next = name;
             ret->next_seq = store_iter_seq(iter);
@@ -176,7 +180,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         add_channel(walk, channel);
 
     /* Damage in the deleted ranges is ignored, as in open_deleted_ranges. */
-    err = end(walk, iter);
+    err = end_iter(walk, iter);
     enum err closed = deleted_ranges_close(&deleted_ranges);
     return err == OK && closed != ERR_CORRUPT ? closed : err;
 }
@@ -185,13 +189,16 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
-    if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels ||
-        holds_covering(&walk->rules.holds, name) == NULL)
+    if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels)
+        return OK;
+    if (holds_covering(&walk->rules.holds, name) == NULL)
         return OK;
 
     struct store_iter *iter =
         store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, false);
-    walk->ret->held_empty_channels += !store_iter_next(iter);
+    bool is_empty = !store_iter_next(iter);
+    if (is_empty)
+        walk->ret->held_empty_channels++;
     return store_iter_done(iter);
 }
 
@@ -202,11 +209,15 @@ static enum err visit(struct selected_search *walk, struct channel channel, uint
     walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
 
     bool is_selected = selection_has_channel(&walk->query->selection, channel);
-    if (is_selected && walk->wants_names)
-        add_channel(walk, (struct msg_selected_channel){.channel = channel});
-    enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
-    if (err == OK && is_selected)
-        err = count_if_held_and_empty(walk, channel);
+    enum err err = OK;
+    if (is_selected) {
+        if (walk->wants_names)
+            add_channel(walk, (struct msg_selected_channel){.channel = channel});
+        else
+            err = walk_messages(walk, channel, first_seq);
+        if (err == OK)
+            err = count_if_held_and_empty(walk, channel);
+    }
 
     /* This channel is complete. next_seq is above its messages, so the next query continues with the next channel. */
     if (!ret->more && is_full(walk)) {
@@ -230,13 +241,13 @@ static enum err walk_all_channels(struct selected_search *walk)
     const struct selection *selection = &query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     struct store_iter *iter =
-        begin(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
-                                        type_filter_get(selection->channel_type), prefix, query->next));
+        begin_iter(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
+                                             type_filter_get(selection->channel_type), prefix, query->next));
 
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
         err = visit(walk, keep_channel(walk, iter), 1);
-    enum err done = end(walk, iter);
+    enum err done = end_iter(walk, iter);
     return err == OK ? done : err;
 }
 
@@ -258,20 +269,29 @@ static enum err next_row(const struct selected_search *walk, struct user_rows *r
         return OK;
     }
 
-    enum err err = end(walk, rows->iter);
+    enum err err = end_iter(walk, rows->iter);
     rows->iter = NULL;
     return err;
+}
+
+/* Orders channels as their keys do: by type, and then by id. */
+static bool sorts_before(struct channel a, struct channel b)
+{
+    if (a.type != b.type)
+        return a.type < b.type;
+    return bytes_compare(a.id, b.id) < 0;
 }
 
 /* Returns the user whose current channel comes first; NULL if all rows were read. */
 static const struct user_rows *first_of(const struct user_rows *users, uint32_t count)
 {
     const struct user_rows *first = NULL;
-    for (const struct user_rows *at = users; at < users + count; at++)
-        if (at->iter != NULL &&
-            (first == NULL || at->channel.type < first->channel.type ||
-             (at->channel.type == first->channel.type && bytes_compare(at->channel.id, first->channel.id) < 0)))
+    for (const struct user_rows *at = users; at < users + count; at++) {
+        if (at->iter == NULL)
+            continue;
+        if (first == NULL || sorts_before(at->channel, first->channel))
             first = at;
+    }
     return first;
 }
 
@@ -286,13 +306,18 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     /* Open an iterator for each user who has a row left. */
     for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
         users[count].iter =
-            begin(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
+            begin_iter(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
         err = next_row(walk, &users[count]);
-        count += users[count].iter != NULL;
+        if (users[count].iter != NULL)
+            count++;
     }
 
     /* Visit the lowest channel, from the first message that any of the users has in it. */
-    for (const struct user_rows *first; err == OK && !walk->ret->more && (first = first_of(users, count)) != NULL;) {
+    while (err == OK && !walk->ret->more) {
+        const struct user_rows *first = first_of(users, count);
+        if (first == NULL)
+            break;
+
         struct channel channel = keep_channel(walk, first->iter);
         uint64_t first_seq = first->first_seq;
         for (uint32_t i = 0; err == OK && i < count; i++) {
@@ -306,8 +331,9 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        enum err done = end(walk, users[i].iter);
-        err = err == OK ? done : err;
+        enum err done = end_iter(walk, users[i].iter);
+        if (err == OK)
+            err = done;
     }
     free(users);
     return err;
@@ -325,7 +351,8 @@ static enum err walk_channels(struct selected_search *walk)
 
     /* Finish the channel in which the previous answer has ended. query->next can come from a client, so check that
      * it is selected. */
-    if (!walk->wants_names && query->next.id.len > 0 && selection_has_channel(&query->selection, query->next))
+    bool continues = !walk->wants_names && query->next.id.len > 0;
+    if (continues && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
 
     if (err == OK && !walk->ret->more)

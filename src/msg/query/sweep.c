@@ -97,8 +97,11 @@ static enum err is_candidate(struct step *step, const struct window_row *sender,
     }
 
     /* The row stays while the user's first message does. The channel row often tells that without a read. */
-    *ret = row->first_seq <= view->row.first_deleted_end;
-    if (*ret || row->first_seq > view->row.last_seq)
+    if (row->first_seq <= view->row.first_deleted_end) {
+        *ret = true;
+        return OK;
+    }
+    if (row->first_seq > view->row.last_seq) /* stored after the channel's last delete */
         return OK;
 
     step->work += LOOKUP_WORK;
@@ -190,7 +193,8 @@ static enum err list_candidates(struct step *step)
 
     /* Take the candidates from the end of the array, where msg_sweep_confirm removes them. */
     while (listed < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
-        struct bytes name = channel->candidates[channel->count - ++listed]->from_uid;
+        listed++;
+        struct bytes name = channel->candidates[channel->count - listed]->from_uid;
         if (map_find(channel->unseen, name) == NULL)
             continue;
 
@@ -239,8 +243,12 @@ static enum err examine_channel(struct step *step)
         return OK;
 
     err = choose_candidates(step);
-    if (err != OK || has_next_row(step->sweep) || map_count(channel->unseen) == 0)
+    if (err != OK)
         return err;
+    if (has_next_row(step->sweep)) /* the next step continues to choose */
+        return OK;
+    if (map_count(channel->unseen) == 0)
+        return OK;
 
     bool is_at_end;
     err = strike_out_senders(step, &is_at_end);

@@ -42,7 +42,9 @@ static bool is_below(const struct window_row *a, const struct window_row *b)
     if (a->channel.type != b->channel.type)
         return a->channel.type < b->channel.type;
     int order = bytes_compare(a->channel.id, b->channel.id);
-    return (order != 0 ? order : bytes_compare(a->from_uid, b->from_uid)) < 0;
+    if (order != 0)
+        return order < 0;
+    return bytes_compare(a->from_uid, b->from_uid) < 0;
 }
 
 /* ---- the heap --------------------------------------------------------------------------------- */
@@ -102,7 +104,8 @@ static void offer(struct sweep_window *window, const struct window_row *row)
 enum err window_fill(struct sweep_window *window, struct store *store, uint32_t slot, uint32_t limit)
 {
     assert(!window->is_filled);
-    const struct window_row first = {0}, *from = window->read == NULL ? &first : window->read;
+    const struct window_row first = {0};
+    const struct window_row *from = window->read == NULL ? &first : window->read;
     struct store_iter *iter = store_iter_users_after(store, NULL, slot, from->from_uid, from->channel);
 
     uint32_t count = 0;
@@ -110,9 +113,10 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
         struct window_row row = {.channel = store_iter_channel(iter)};
         row.row = *store_iter_user_channel_row(iter, &row.from_uid);
         offer(window, &row);
+        count++;
 
         /* The next call continues after the last row of this one. */
-        if (++count == limit)
+        if (count == limit)
             keep_copy(&window->read, &row);
     }
     enum err err = store_iter_done(iter);
