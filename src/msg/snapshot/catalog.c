@@ -60,7 +60,8 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
 
     const void *old = map_put(catalog->by_name, name_key_of(name, &space), channel);
     assert_in_tests(old == NULL);
-    return catalog->channels = channel;
+    catalog->channels = channel;
+    return channel;
 }
 
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq)
@@ -165,7 +166,9 @@ static bool list_row(struct msg_catalog *catalog, struct snapshot_row *row)
         return list_channel(catalog, &row->is);
     if (row->is.family == STORE_DELETED)
         return list_deleted(catalog, &row->is);
-    return row->is.family != STORE_DELETE_LOG || row->is.number <= catalog->scope.index;
+    if (row->is.family == STORE_DELETE_LOG)
+        return row->is.number <= catalog->scope.index;
+    return true;
 }
 
 /* Checks that each channel has all its deleted ranges and edits. No digest covers a differential backup. If one of
@@ -186,7 +189,9 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
 static bool follows(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family;
-    bool ret = rank > catalog->rank || (rank == catalog->rank && bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0);
+    bool ret = rank > catalog->rank;
+    if (rank == catalog->rank)
+        ret = bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0;
 
     catalog->rank = rank;
     buf_clear(&catalog->key);
@@ -207,7 +212,8 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
 
         /* The first message ends the catalog, which must then be complete. */
-        if (row.is.family == STORE_MESSAGES && !row.is_edit && !catalog->is_complete) {
+        bool is_message = row.is.family == STORE_MESSAGES && !row.is_edit;
+        if (is_message && !catalog->is_complete) {
             err = check_channels(catalog, why);
             if (err != OK)
                 return err;
@@ -239,10 +245,12 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_coun
 
     /* A source without messages has not had its catalog checked yet. */
     enum err err = catalog->is_complete ? OK : check_channels(catalog, why);
+    if (err != OK)
+        return err;
 
     /* Only a full source has all the messages that exist. */
-    if (err != OK || catalog->scope.since != 0)
-        return err;
+    if (catalog->scope.since != 0)
+        return OK;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
         if (!message_sum_is_equal(channel->included, channel->existing))
             return why_set(why, ERR_CORRUPT, "the messages of channel %u/%.*s in slot %u do not match its totals",

@@ -181,23 +181,33 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
     uint64_t key = row->is.number;
     struct bytes value = row->is.small;
     struct reader reader = reader_of(value);
-    bool is_about_nodes = key == STORE_SLOT_MEMBERS || key == STORE_SLOT_APPLIED_EVERYWHERE ||
-                          key == STORE_SLOT_PURGED_EVERYWHERE || key == STORE_SLOT_ERASED_EVERYWHERE;
 
-    if (key == STORE_SLOT_FLOOR && !floor_decode(value, &merge->state.floor))
-        return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
-    if (key == STORE_SLOT_FLOOR) {
+    switch (key) {
+    case STORE_SLOT_MEMBERS:
+    case STORE_SLOT_APPLIED_EVERYWHERE:
+    case STORE_SLOT_PURGED_EVERYWHERE:
+    case STORE_SLOT_ERASED_EVERYWHERE:
+    case STORE_SLOT_STATE:
+        return OK;
+    case STORE_SLOT_FLOOR:
+        if (!floor_decode(value, &merge->state.floor))
+            return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", slot);
         merge->state.floor.kept_count = 0; /* put_row counts the records that are really there */
         return OK;
-    }
-
-    if (key == STORE_SLOT_NAME_KEY)
-        merge->state.name_key = reader_le64(&reader);
-    if (key == STORE_SLOT_SEQ_BASE)
+    case STORE_SLOT_SEQ_BASE:
         merge->state.seq_base = reader_le64(&reader);
-    else if (key != STORE_SLOT_STATE && !is_about_nodes)
+        return OK;
+    case STORE_SLOT_NAME_KEY:
+        merge->state.name_key = reader_le64(&reader);
         put_row(merge, row);
-    return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(slot, value, &merge->state, why) : OK;
+        return OK;
+    case STORE_SLOT_GENERATIONS:
+        put_row(merge, row);
+        return slot_decode_generations(slot, value, &merge->state, why);
+    default:
+        put_row(merge, row);
+        return OK;
+    }
 }
 
 /* Copies a row of the decider's catalog. Channel rows are written at the end, by channels.c. */
@@ -356,6 +366,7 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_cou
     const struct snapshot_scope scope = merge->source->scope;
     enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
     bool is_whole = counts != NULL && err == OK;
+    bool broke_off_in_messages = counts == NULL && merge->source->is_complete;
 
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
         struct merged_channel *merged = merged_of(merge, channel);
@@ -364,7 +375,7 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_cou
     }
 
     if (merge->source != merge->decider)
-        end_supplier(merge, is_whole, is_whole || (counts == NULL && merge->source->is_complete));
+        end_supplier(merge, is_whole, is_whole || broke_off_in_messages);
     merge->source = NULL;
 
     enum err ended = merge_write(merge, why);

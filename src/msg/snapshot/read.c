@@ -161,7 +161,11 @@ static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
     struct msg_source *source = snapshot->source;
     struct chunk_writer *writer = &snapshot->writer;
     const struct ranges *jobs = &snapshot->jobs;
-    for (size_t i; (i = ranges_first_ending_from(jobs, writer->at.number + 1)) < jobs->count;) {
+    for (;;) {
+        size_t i = ranges_first_ending_from(jobs, writer->at.number + 1);
+        if (i == jobs->count)
+            break;
+
         uint64_t log_index = MAX(jobs->items[i].start, writer->at.number + 1);
         struct store_row row = {STORE_USERS, source->slot, .number = log_index, .kind = STORE_USERS_JOB};
         enum err err = store_get_delete_job(source->store, source->snapshot, source->slot, log_index, &source->value,
@@ -190,25 +194,32 @@ static void skip_to_user_rows(struct msg_snapshot *snapshot)
 
 /* ---- opening and closing ----------------------------------------------------------------------------- */
 
+/* Checks that a backup since this log index can be made from the slot. Errors: as msg_snapshot_open */
+static enum err check_source(struct msg_source *source, uint32_t slot, uint64_t since, struct why *why)
+{
+    /* While an install runs, the rows of the slot are incomplete. */
+    struct bytes marker;
+    enum err err =
+        store_get_slot_value(source->store, source->snapshot, slot, STORE_SLOT_INSTALLING, &source->value, &marker);
+    if (err == OK)
+        return why_set(why, ERR_UNREADY, "the replica of slot %u is being replaced", slot);
+    if (err != ERR_NOT_FOUND)
+        return source_fault(source, err, "values", why);
+
+    if (since > source->applied.index)
+        return why_set(why, ERR_CONFLICT, "'since' is above the last log index of slot %u, which is %" PRIu64, slot,
+                       source->applied.index);
+    return OK;
+}
+
 enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret, struct why *why)
 {
     struct msg_source *source;
-    struct bytes marker;
     enum err err = msg_source_open(msg, slot, &source, why);
     if (err != OK)
         return err;
 
-    /* While an install runs, the rows of the slot are incomplete. */
-    err = store_get_slot_value(source->store, source->snapshot, slot, STORE_SLOT_INSTALLING, &source->value, &marker);
-    if (err == OK)
-        err = why_set(why, ERR_UNREADY, "the replica of slot %u is being replaced", slot);
-    else if (err != ERR_NOT_FOUND)
-        err = source_fault(source, err, "values", why);
-    else if (since > source->applied.index)
-        err = why_set(why, ERR_CONFLICT, "'since' is above the last log index of slot %u, which is %" PRIu64, slot,
-                      source->applied.index);
-    else
-        err = OK;
+    err = check_source(source, slot, since, why);
     if (err != OK) {
         msg_source_close(source);
         return err;
@@ -284,15 +295,20 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
     enum err err = OK;
     if (last_index > snapshot->since)
         err = source_find_suffix(snapshot->source, rows, snapshot->since, rows.row->last_seq, &first, &below, why);
-    if (err != OK || (first == 0 && rows.row->deleted_count == 0 && rows.row->edited_count == 0))
+    if (err != OK)
         return err;
+
+    bool has_new_messages = first != 0;
+    if (!has_new_messages && rows.row->deleted_count == 0 && rows.row->edited_count == 0)
+        return OK;
 
     if (rows.row->deleted_count > 0) /* a FORGET may have stopped halfway */
         map_put_u64(snapshot->renamed, rows.row->number, snapshot);
 
-    struct changed_channel *channel = *snapshot->last_changed = arena_alloc(&snapshot->arena, sizeof(*channel));
+    struct changed_channel *channel = arena_alloc(&snapshot->arena, sizeof(*channel));
     *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&snapshot->arena, rows.channel.id)},
                                         .appended = {first, rows.row->last_seq}};
+    *snapshot->last_changed = channel;
     snapshot->last_changed = &channel->next;
     map_put(snapshot->by_name, name_key_of(rows.channel, &space), channel);
     return OK;
@@ -470,7 +486,10 @@ static enum err add_row(struct msg_snapshot *snapshot, struct chunk_row raw, str
     enum section section = snapshot->section;
     struct snapshot_row row;
     bool is_kept = true;
-    if (section == SECTION_CHANNELS || (snapshot->since != 0 && section != SECTION_USERS)) {
+
+    /* Most rows are copied without decoding. But a differential backup must look at all except the user rows. */
+    bool is_examined = snapshot->since != 0 && section != SECTION_USERS;
+    if (section == SECTION_CHANNELS || is_examined) {
         row.raw = raw;
         enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
         if (err != OK)
@@ -512,7 +531,9 @@ static enum err add_family(struct msg_snapshot *snapshot, enum store_family fami
 
     (void)close_ahead(snapshot); /* it is at a row, so it has had no error */
     enum err done = store_raw_done(raw);
-    return err != OK || done == OK ? err : source_fault(source, done, "rows", why);
+    if (err == OK && done != OK)
+        return source_fault(source, done, "rows", why);
+    return err;
 }
 
 /* Adds rows of the current section, until it ends or the chunk is full. */

@@ -40,7 +40,10 @@ struct spread {
 /* Returns whether the row has the whole selection. An ended job loses all names except that of a blocked user. */
 static bool has_selection(const struct row_delete_job *row)
 {
-    return (row->selection.withheld & ~(row->blocks ? SELECTION_FROM_UID : 0)) == 0;
+    int lost = row->selection.withheld;
+    if (row->blocks)
+        lost &= ~SELECTION_FROM_UID;
+    return lost == 0;
 }
 
 /* First pass: merges one slot's row of a job into what is known about the job. */
@@ -49,8 +52,9 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
     struct spread_job *job = map_find(spread->by_id, row->job);
     bool is_new = job == NULL;
     if (is_new) {
-        job = *spread->last_job = arena_alloc(&spread->arena, sizeof(*job));
+        job = arena_alloc(&spread->arena, sizeof(*job));
         *job = (struct spread_job){.blocks = true};
+        *spread->last_job = job;
         spread->last_job = &job->next;
         map_put(spread->by_id, row->job, job);
     }
@@ -116,7 +120,8 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     /* Each write gets a log index of its own, as if a command had made it. A new job's row has that index as its
      * key. */
     struct hash128 *digest = &spread->applied.digest;
-    row.changed_index = ++spread->applied.index;
+    spread->applied.index++;
+    row.changed_index = spread->applied.index;
     row.changed_ms = spread->now_ms;
     if (old == NULL)
         row.log_index = row.changed_index;
@@ -124,8 +129,10 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
     if (row.state != DELETE_JOB_RUNNING) {
-        row.ended_index = row.ended_index != 0 ? row.ended_index : row.changed_index;
-        row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
+        if (row.ended_index == 0)
+            row.ended_index = row.changed_index;
+        if (row.ended_ms == 0)
+            row.ended_ms = spread->now_ms;
         job_withhold(&row);
     }
 

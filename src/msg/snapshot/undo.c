@@ -130,7 +130,8 @@ static enum err check_seal(struct msg_merge *merge, const struct undone_channel 
                                        pseudonym_of(channel->name, merge->state.name_key, &space), &name);
 
     bool is_sealed = message->is.number <= name.sealed_seq || message->is.message.timestamp_ms < name.sealed_ms;
-    *ret = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq && !is_sealed;
+    bool is_last_use = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq;
+    *ret = is_last_use && !is_sealed;
     return merge_fault(merge, err, why);
 }
 
@@ -163,7 +164,8 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
     }
 
     /* A message can return only to a seq that is deleted. */
-    *ret = target != NULL && ranges_has(&target->deleted, message->is.number) ? target : NULL;
+    bool is_deleted = target != NULL && ranges_has(&target->deleted, message->is.number);
+    *ret = is_deleted ? target : NULL;
     return err;
 }
 
@@ -184,11 +186,12 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     if (*ret != NULL)
         return OK;
 
-    struct sender *sender = *ret = arena_alloc(&undo->arena, sizeof(*sender));
+    struct sender *sender = arena_alloc(&undo->arena, sizeof(*sender));
     *sender =
         (struct sender){undo->senders, arena_copy(&undo->arena, name), channel->name, .row.log_index = UINT64_MAX};
     undo->senders = sender;
     map_put(undo->by_sender, buf_bytes(&undo->key), sender);
+    *ret = sender;
     if (name.len == 0)
         return OK;
 
@@ -214,8 +217,9 @@ static void keep_deleted(struct undo *undo, struct undone_channel *channel, stru
     }
 
     kept.job = arena_copy(&undo->arena, kept.job);
-    known = *channel->last_kept = arena_alloc(&undo->arena, sizeof(*known));
+    known = arena_alloc(&undo->arena, sizeof(*known));
     *known = (struct kept_messages){.kept = kept};
+    *channel->last_kept = known;
     channel->last_kept = &known->next;
     map_put(undo->by_reason, buf_bytes(&undo->key), known);
 }
@@ -226,8 +230,11 @@ static void note_returned(struct undone_channel *channel, struct sender *sender,
 {
     uint64_t seq = message->is.number;
     struct range *seqs = &channel->returned_seqs;
-    *seqs = channel->returned++ == 0 ? (struct range){seq, seq}
-                                     : (struct range){MIN(seqs->start, seq), MAX(seqs->end, seq)};
+    if (channel->returned == 0)
+        *seqs = (struct range){seq, seq};
+    else
+        *seqs = (struct range){MIN(seqs->start, seq), MAX(seqs->end, seq)};
+    channel->returned++;
 
     struct row_user_channel *row = &sender->returned;
     row->first_seq = row->first_seq == 0 ? seq : MIN(row->first_seq, seq);
@@ -321,15 +328,20 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
 enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, bool is_whole, struct why *why)
 {
     struct undo *undo = merge->undo;
-    for (struct undone_channel *channel = undo->channels; undo->has_read_later && channel != NULL;
-         channel = channel->next)
-        later_records_done(&channel->later);
-    undo->has_read_later = false;
+    if (undo->has_read_later) {
+        for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
+            later_records_done(&channel->later);
+        undo->has_read_later = false;
+    }
 
     /* A source that has supplied old records may have brought records and jobs that are undone. */
     bool has_more_records = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
-    undo->has_read_all |= is_whole && scope.since == 0 && scope.index < undo->first_index;
+
+    /* A full source from before the first undone delete makes older sources unnecessary. */
+    bool is_full = is_whole && scope.since == 0;
+    if (is_full && scope.index < undo->first_index)
+        undo->has_read_all = true;
     return err;
 }
 

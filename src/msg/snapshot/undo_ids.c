@@ -54,7 +54,8 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
 
     /* A job begins in slot 0, and may not have reached the other slots, so only slot 0 must have it. If slot 0 lacks
      * its source or its old records, the report of the restore lists that as a loss anyway. */
-    if (found.count == 0 && slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records)
+    bool has_all_jobs = slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records;
+    if (found.count == 0 && has_all_jobs)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
 
@@ -156,8 +157,9 @@ static struct undone_channel *channel_of(struct msg_merge *merge, const struct r
     uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, number);
     if (channel == NULL) {
-        channel = *undo->last_channel = arena_alloc(&undo->arena, sizeof(*channel));
+        channel = arena_alloc(&undo->arena, sizeof(*channel));
         *channel = (struct undone_channel){.number = number, .last_kept = &channel->kept};
+        *undo->last_channel = channel;
         undo->last_channel = &channel->next;
         map_put_u64(undo->by_number, number, channel);
     }

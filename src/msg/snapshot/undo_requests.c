@@ -239,7 +239,9 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
 
     /* A user row that is older than the job, and that the job has neither removed nor listed, is of another user. */
     bool has_seen_row = job->lists_left_rows && sender->row.log_index < job->log_index;
-    return has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)) ? NO : MAYBE;
+    if (has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)))
+        return NO;
+    return MAYBE;
 }
 
 static enum answer selects(const struct row_delete_job *job, const struct undone_channel *channel,
@@ -316,12 +318,19 @@ enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *cha
             sender->is_suspected = selects(&jobs->rows[i], channel, sender) != NO;
     }
 
-    for (uint32_t i = 0; sender->is_suspected && *ret == NULL && i < jobs->count; i++) {
-        enum answer answer =
-            covers(&jobs->rows[i], message, removed_index) ? selects(&jobs->rows[i], channel, sender) : NO;
+    if (!sender->is_suspected)
+        return OK;
+
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct row_delete_job *job = &jobs->rows[i];
+        if (!covers(job, message, removed_index))
+            continue;
+
+        enum answer answer = selects(job, channel, sender);
         if (answer != NO) {
-            *ret = &jobs->rows[i];
+            *ret = job;
             *ret_is_certain = answer == YES;
+            break;
         }
     }
     return OK;
