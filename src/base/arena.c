@@ -61,10 +61,9 @@ void arena_clear(struct arena *arena)
 static void add_chunk(struct arena *arena, size_t size)
 {
     size_t capacity = ARENA_CHUNK_MIN;
-    if (arena->chunks != NULL && arena->chunks->capacity < ARENA_CHUNK_MAX)
-        capacity = arena->chunks->capacity * 2;
-    else if (arena->chunks != NULL)
-        capacity = ARENA_CHUNK_MAX;
+    const struct arena_chunk *newest = arena->chunks;
+    if (newest != NULL)
+        capacity = newest->capacity < ARENA_CHUNK_MAX ? newest->capacity * 2 : ARENA_CHUNK_MAX;
     if (capacity < size)
         capacity = size;
 

@@ -10,6 +10,8 @@
 
 #include "base/alloc.h"
 
+enum { BUF_CAPACITY_MIN = 64 };
+
 void buf_init(struct buf *buf)
 {
     *buf = BUF_INIT;
@@ -35,7 +37,7 @@ void buf_reserve(struct buf *buf, size_t more)
         return;
 
     /* Doubling the capacity keeps the average cost of an append constant. */
-    size_t capacity = buf->capacity < 32 ? 64 : buf->capacity * 2;
+    size_t capacity = MAX(buf->capacity * 2, (size_t)BUF_CAPACITY_MIN);
     if (capacity < need)
         capacity = need;
     buf->data = alloc_resize(buf->data, capacity, 1);
@@ -74,7 +76,7 @@ void buf_printf(struct buf *buf, const char *format, ...)
     va_list again;
     va_copy(again, args);
 
-    buf_reserve(buf, 64);
+    buf_reserve(buf, BUF_CAPACITY_MIN);
     size_t space = buf->capacity - buf->len;
     int len = vsnprintf((char *)buf->data + buf->len, space, format, args);
     va_end(args);
@@ -212,8 +214,10 @@ uint64_t reader_varint(struct reader *reader)
         if (at[i] >= 0x80)
             continue;
 
-        /* This is the last byte. It must not be a needless zero, and must not have bits beyond the 64th. */
-        if ((i > 0 && at[i] == 0) || (i == BYTES_MAX - 1 && at[i] > 1))
+        /* This is the last byte of the number. */
+        bool is_padded = i > 0 && at[i] == 0;
+        bool overflows = i == BYTES_MAX - 1 && at[i] > 1;
+        if (is_padded || overflows)
             break;
         reader->at = at + i + 1;
         return value;

@@ -131,10 +131,14 @@ void codec_err(struct codec *codec, enum err *value)
     }
 
     codec_string(codec, slug, sizeof(slug));
+    if (slug[0] == '\0') {
+        *value = OK;
+        return;
+    }
 
     /* A newer node may send a slug that this build does not know. */
-    enum err err = slug[0] == '\0' ? OK : err_from_slug(slug);
-    bool is_known = slug[0] == '\0' || (err != OK && strcmp(err_slug(err), slug) == 0);
+    enum err err = err_from_slug(slug);
+    bool is_known = err != OK && strcmp(err_slug(err), slug) == 0;
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
 }
 
@@ -142,7 +146,11 @@ void codec_channel(struct codec *codec, struct channel *value, bool may_be_none)
 {
     codec_u8(codec, &value->type, UINT8_MAX);
     codec_block(codec, &value->id, CHANNEL_ID_MAX_BYTES);
-    if (codec_is_reading(codec) && !codec->in.failed && !(may_be_none && value->id.len == 0))
+    if (!codec_is_reading(codec) || codec->in.failed)
+        return;
+
+    bool is_none = may_be_none && value->id.len == 0;
+    if (!is_none)
         codec_check(codec, channel_check(*value, NULL) == OK);
 }
 
@@ -172,19 +180,21 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
     codec_count(codec, count, max);
     struct range *read = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*read)) : NULL;
 
-    uint64_t before = 0;
+    uint64_t previous_end = 0;
     for (uint32_t i = 0; i < *count && !codec->in.failed; i++) {
-        uint64_t gap = 0, more = 0;
+        uint64_t gap = 0, width = 0;
         if (read == NULL) {
-            gap = (*ranges)[i].start - before;
-            more = (*ranges)[i].end - (*ranges)[i].start;
+            gap = (*ranges)[i].start - previous_end;
+            width = (*ranges)[i].end - (*ranges)[i].start;
         }
-        CODEC_NUMBERS(codec, &gap, &more);
-        codec_check(codec, (i == 0 || gap > 0) && gap <= UINT64_MAX - before && more <= UINT64_MAX - before - gap);
+        CODEC_NUMBERS(codec, &gap, &width);
 
+        bool ascends = i == 0 || gap > 0;
+        bool overflows = gap > UINT64_MAX - previous_end || width > UINT64_MAX - previous_end - gap;
+        codec_check(codec, ascends && !overflows);
         if (read != NULL)
-            read[i] = (struct range){before + gap, before + gap + more};
-        before += gap + more;
+            read[i] = (struct range){previous_end + gap, previous_end + gap + width};
+        previous_end += gap + width;
     }
 
     if (read != NULL)

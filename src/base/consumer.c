@@ -7,8 +7,10 @@
 
 static bool is_name_byte(uint8_t c, bool is_first)
 {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-           (!is_first && (c == '-' || c == '_' || c == '.'));
+    bool is_letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+    bool is_digit = c >= '0' && c <= '9';
+    bool is_punctuation = c == '-' || c == '_' || c == '.';
+    return is_letter || is_digit || (is_punctuation && !is_first);
 }
 
 enum err consumer_check_name(struct bytes name, struct why *why)

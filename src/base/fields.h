@@ -8,6 +8,7 @@
 #ifndef BASE_FIELDS_H
 #define BASE_FIELDS_H
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/codec.h"
@@ -106,9 +107,9 @@ MUST_USE FIELDS_INLINE enum err fields_check(struct fields fields, struct why *w
 {
     FIELDS_EACH (i, fields) {
         const struct field *field = &fields.table[i];
-        unsigned long long number = fields_number(fields, i), max = field->max;
+        uint64_t number = fields_number(fields, i), max = field->max;
         if (field->type != FIELD_ARRAY && number > max)
-            return why_set(why, ERR_BAD_PARAMETER, "'%s' of %llu %s than %llu", field->name, number,
+            return why_set(why, ERR_BAD_PARAMETER, "'%s' of %" PRIu64 " %s than %" PRIu64, field->name, number,
                            field->type == FIELD_BYTES ? "bytes is longer" : "is larger", max);
     }
     return OK;

@@ -2,6 +2,7 @@
 /* Wrappers of the XXH3 hash functions of the xxHash library. */
 #include "base/hash.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <xxhash.h>
 
@@ -24,5 +25,5 @@ uint64_t hash64_of_pair(uint64_t number, struct bytes bytes)
 
 void hash128_hex(struct hash128 hash, char ret_text[HASH128_HEX_SIZE])
 {
-    snprintf(ret_text, HASH128_HEX_SIZE, "%016llx%016llx", (unsigned long long)hash.high, (unsigned long long)hash.low);
+    snprintf(ret_text, HASH128_HEX_SIZE, "%016" PRIx64 "%016" PRIx64, hash.high, hash.low);
 }

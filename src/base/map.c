@@ -104,7 +104,7 @@ static void table_add(struct map *map, uint32_t hash, size_t number)
     map->table[at] = (uint32_t)number + 1;
 }
 
-/* Drops removed entries and resizes the table so that it is at most half full. */
+/* Drops removed entries, and resizes the map so that at most half of its capacity (3/4 of the table) is in use. */
 static void rebuild(struct map *map)
 {
     size_t size = TABLE_MIN;

@@ -9,7 +9,9 @@ bool name_is_valid(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
-        if (!((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' || c == '_'))
+        bool is_letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+        bool is_digit = c >= '0' && c <= '9';
+        if (!is_letter && !is_digit && c != '-' && c != '_')
             return false;
     }
     return name.len > 0 && name.len < NAME_SIZE;
@@ -17,8 +19,13 @@ bool name_is_valid(struct bytes name)
 
 uint64_t name_number(const char *name)
 {
+    enum { DIGITS_MAX = 5 }; /* of UINT16_MAX */
     size_t digits = strspn(name, "0123456789");
-    uint64_t number = digits <= 5 && name[digits] == '\0' && name[0] != '0' ? strtoul(name, NULL, 10) : 0;
+    bool is_number = name[digits] == '\0' && name[0] != '0';
+    if (!is_number || digits > DIGITS_MAX)
+        return 0;
+
+    uint64_t number = strtoul(name, NULL, 10);
     return number <= UINT16_MAX ? number : 0;
 }
 
@@ -31,12 +38,18 @@ int name_compare(const char *a, const char *b)
     return left < right ? -1 : 1;
 }
 
+/* Whether the host of "HOST:PORT" is an IPv6 address in brackets, or has only digits and dots. */
+static bool has_ip_address(const char *address)
+{
+    return address[0] == '[' || strspn(address, "0123456789.") == strcspn(address, ":");
+}
+
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
 {
     /* Without "NAME@", the name is the first label of the host. An IP address has no such label. */
     const char *at = strchr(text, '@');
     struct bytes name = bytes_of(text, at != NULL ? (size_t)(at - text) : strcspn(text, ".:"));
-    if (at == NULL && (text[0] == '[' || strspn(text, "0123456789.") == strcspn(text, ":")))
+    if (at == NULL && has_ip_address(text))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s' has no host name, so it needs a name: NAME@HOST:PORT", text);
     if (!name_is_valid(name))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s': the name of a node must have " NAME_RULE, text);

@@ -16,7 +16,8 @@ uint64_t name_number(const char *name);
 /* Compares like strcmp, except that names which are numbers (name_number) sort first, by value. */
 int name_compare(const char *a, const char *b);
 /* Splits "[NAME@]HOST:PORT". NAME defaults to the first label of HOST. *ret_address borrows from text, and is not
- * checked. Errors: ERR_BAD_PARAMETER  NAME is invalid, or is missing and HOST is an IP address */
+ * checked.
+ * Errors: ERR_BAD_PARAMETER  NAME is invalid, or is missing and HOST is an IP address */
 MUST_USE enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address,
                                     struct why *why);
 

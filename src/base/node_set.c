@@ -9,7 +9,8 @@ void node_set_add(struct node_set *set, uint32_t id)
     uint32_t at = 0;
     while (at < set->count && set->ids[at] < id)
         at++;
-    if (set->count == NODE_SET_MAX || (at < set->count && set->ids[at] == id))
+    bool has_id = at < set->count && set->ids[at] == id;
+    if (has_id || set->count == NODE_SET_MAX)
         return;
 
     memmove(&set->ids[at + 1], &set->ids[at], (set->count - at) * sizeof(id));

@@ -36,7 +36,7 @@ static bool is_hex(const uint8_t *at, size_t len)
 }
 
 /* Whether the text is a valid trace-id or parent-id: lower-case hex digits that are not all 0. */
-static bool is_name(const uint8_t *at, size_t len)
+static bool is_hex_id(const uint8_t *at, size_t len)
 {
     bool has_bit = false;
     for (size_t i = 0; i < len; i++)
@@ -46,7 +46,7 @@ static bool is_name(const uint8_t *at, size_t len)
 
 bool origin_is_trace(struct bytes text)
 {
-    return text.len == ORIGIN_TRACE_BYTES && is_name(text.data, text.len);
+    return text.len == ORIGIN_TRACE_BYTES && is_hex_id(text.data, text.len);
 }
 
 bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BYTES + 1])
@@ -54,7 +54,11 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
     const uint8_t *at = header.data;
     ret_trace[0] = '\0';
 
-    if (header.len < HEADER_BYTES || !is_hex(at, 2) || (at[0] == 'f' && at[1] == 'f'))
+    if (header.len < HEADER_BYTES)
+        return false;
+
+    bool is_forbidden_version = at[0] == 'f' && at[1] == 'f';
+    if (!is_hex(at, 2) || is_forbidden_version)
         return false;
 
     /* Only a later version may have more fields. */
@@ -62,9 +66,11 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
     if (header.len > HEADER_BYTES && (is_first_version || at[HEADER_BYTES] != '-'))
         return false;
 
-    if (at[TRACE_AT - 1] != '-' || at[PARENT_AT - 1] != '-' || at[FLAGS_AT - 1] != '-' ||
-        !is_name(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_name(at + PARENT_AT, PARENT_BYTES) ||
-        !is_hex(at + FLAGS_AT, 2))
+    if (at[TRACE_AT - 1] != '-' || at[PARENT_AT - 1] != '-' || at[FLAGS_AT - 1] != '-')
+        return false;
+    if (!is_hex_id(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_hex_id(at + PARENT_AT, PARENT_BYTES))
+        return false;
+    if (!is_hex(at + FLAGS_AT, 2))
         return false;
 
     memcpy(ret_trace, at + TRACE_AT, ORIGIN_TRACE_BYTES);

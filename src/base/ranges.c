@@ -56,10 +56,8 @@ void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
     size_t after = at;
     struct range item = {start, end};
     while (after < ranges->count && (end == UINT64_MAX || ranges->items[after].start <= end + 1)) {
-        if (ranges->items[after].start < item.start)
-            item.start = ranges->items[after].start;
-        if (ranges->items[after].end > item.end)
-            item.end = ranges->items[after].end;
+        item.start = MIN(item.start, ranges->items[after].start);
+        item.end = MAX(item.end, ranges->items[after].end);
         after++;
     }
     splice_one(ranges, at, after - at, item);

@@ -40,7 +40,8 @@ enum err retention_check_rule(const struct retention_rule *rule, struct why *why
 enum err retention_check_rules(const struct retention_rules *rules, struct why *why)
 {
     bool is_empty = rules->count == 0 && rules->holds.count == 0;
-    if (rules->count > RULES_MAX || (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX)
+    bool has_bad_revision = (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX;
+    if (rules->count > RULES_MAX || has_bad_revision)
         return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");
 
     enum err err = holds_check(&rules->holds, why);
@@ -94,8 +95,8 @@ static void lower(uint64_t *limit, uint64_t other)
 
 struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own)
 {
-    for (const struct retention_rule *rule = rules->items; rules->count > 0 && rule < rules->items + rules->count;
-         rule++) {
+    for (uint32_t i = 0; i < rules->count; i++) {
+        const struct retention_rule *rule = &rules->items[i];
         if (!type_filter_matches(rule->channel_type, channel.type) ||
             !bytes_has_prefix(channel.id, rule->channel_prefix))
             continue;

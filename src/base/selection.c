@@ -12,10 +12,13 @@ static enum err check_users(struct bytes users, struct why *why)
     if (users.len > 0 && users.data[users.len - 1] == SELECTION_SEPARATOR)
         return why_set(why, ERR_BAD_PARAMETER, "'from_uid' has an empty name");
 
-    for (uint32_t count = 1; selection_next_user(&users, &name); count++, last = name)
-        if (count > SELECTION_USERS_MAX || name.len > MESSAGE_FROM_UID_MAX_BYTES || bytes_compare(last, name) >= 0)
+    for (uint32_t count = 1; selection_next_user(&users, &name); count++) {
+        bool ascends = bytes_compare(last, name) < 0; /* an empty name never does */
+        if (count > SELECTION_USERS_MAX || name.len > MESSAGE_FROM_UID_MAX_BYTES || !ascends)
             return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have at most %d different names of 1 to %d bytes",
                            SELECTION_USERS_MAX, MESSAGE_FROM_UID_MAX_BYTES);
+        last = name;
+    }
     return OK;
 }
 
@@ -25,8 +28,9 @@ enum err selection_check(const struct selection *selection, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER, "the selection is that of an ended job, and lacks its names");
     if (selection->channel_id.len > 0 && selection->channel_prefix.len > 0)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' exclude each other");
-    if (!bytes_has_prefix(selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix,
-                          selection->token_prefix))
+
+    struct bytes id_or_prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
+    if (!bytes_has_prefix(id_or_prefix, selection->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the selection has channels outside the prefix of its token");
 
     enum err err = fields_check(selection_fields(selection), why);
@@ -66,8 +70,13 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name)
         return false;
 
     const uint8_t *end = memchr(users->data, SELECTION_SEPARATOR, users->len);
-    *ret_name = end == NULL ? *users : bytes_of(users->data, (size_t)(end - users->data));
-    *users = end == NULL ? BYTES_NONE : bytes_of(end + 1, users->len - ret_name->len - 1);
+    if (end == NULL) {
+        *ret_name = *users;
+        *users = BYTES_NONE;
+    } else {
+        *ret_name = bytes_of(users->data, (size_t)(end - users->data));
+        *users = bytes_of(end + 1, users->len - ret_name->len - 1);
+    }
     return true;
 }
 
@@ -108,7 +117,8 @@ bool selection_has_channel(const struct selection *selection, struct channel cha
 /* Clears a name of the selection. If it was set, records `condition` in `withheld`. */
 static void withhold(struct selection *selection, struct bytes *name, uint8_t condition)
 {
-    selection->withheld |= name->len > 0 ? condition : 0;
+    if (name->len > 0)
+        selection->withheld |= condition;
     *name = BYTES_NONE;
 }
 

@@ -71,9 +71,14 @@ bool utf8_is_valid(struct bytes bytes)
 
 void utf8_repair(uint8_t *data, size_t len)
 {
-    for (size_t i = 0; i < len; i += point_len(data + i, len - i))
-        if (point_len(data + i, len - i) == 0)
-            data[i] = '?';
+    size_t i = 0;
+    while (i < len) {
+        size_t valid_len = point_len(data + i, len - i);
+        if (valid_len == 0)
+            data[i++] = '?';
+        else
+            i += valid_len;
+    }
 }
 
 bool utf8_has_control(struct bytes bytes)
@@ -94,11 +99,14 @@ bool utf8_has_control(struct bytes bytes)
     return found;
 }
 
-/* Whether a code point is a control character, a line or paragraph separator, or changes the direction of text. */
+/* Whether a code point can make a terminal show something other than the text. */
 static bool is_unsafe(uint32_t code)
 {
-    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x61c || code == 0x200e || code == 0x200f ||
-           (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+    bool is_control = code < 0x20 || (code >= 0x7f && code < 0xa0);
+    bool is_separator = code == 0x2028 || code == 0x2029; /* of lines and paragraphs */
+    bool is_direction_mark = code == 0x61c || code == 0x200e || code == 0x200f;
+    bool sets_direction = (code >= 0x202a && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+    return is_control || is_separator || is_direction_mark || sets_direction;
 }
 
 size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
