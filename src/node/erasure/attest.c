@@ -17,9 +17,11 @@
 struct recorded {
     struct msg_delete_record record; /* for a delete */
     struct msg_delete_job job;       /* for a job */
-    struct msg_proof proof;          /* is_purged is false also if the slot does not know the delete or the job */
+    struct msg_proof proof;          /* is_purged is also false if the slot does not know the delete or the job */
 };
 
+/* Reads the delete at this log index, and its proof. A delete that the slot does not know is no error: it counts as
+ * not purged. */
 static enum err read_delete(struct node *node, slot_id slot, raft_index index, struct arena *arena,
                             struct recorded *ret)
 {
@@ -29,9 +31,11 @@ static enum err read_delete(struct node *node, slot_id slot, raft_index index, s
         return OK;
     if (err != OK)
         return err;
+
     return msg_get_proof(node->msg, slot, index, purge_scope_of(ret->record.origin.erases), &ret->proof, NULL);
 }
 
+/* Reads the job with this id, and the proof of its end. A job that is unknown or not done counts as not purged. */
 static enum err read_job(struct node *node, slot_id slot, struct bytes id, struct arena *arena, struct recorded *ret)
 {
     const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &id, .ids_count = 1};
@@ -40,13 +44,15 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
     enum err err = msg_list_delete_jobs(node->msg, &query, arena, &found, NULL);
     if (err != OK || found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
         return err;
+
     ret->job = found.items[0];
     return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof, NULL);
 }
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* `place` is the delete's log index * SLOTS_MAX + its slot. */
+/* Prefetches the rows of one delete. A prefetch has only one argument, so `place` is the delete's log index *
+ * SLOTS_MAX + its slot. */
 static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)
 {
     struct arena arena;
@@ -57,12 +63,14 @@ static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)
     arena_done(&arena);
 }
 
+/* A visitor for store_visit_jobs: stores the log index of the first job, and ends the visit. */
 static bool take_log_index(void *log_index, const struct job_entry *entry)
 {
     *(uint64_t *)log_index = entry->log_index;
     return false;
 }
 
+/* Prefetches the rows of a job in all slots that this node holds. */
 static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 {
     struct store_value value;
@@ -70,11 +78,14 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
     (void)unused;
     store_value_init(&value);
     arena_init(&arena);
+
     for (slot_id slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
         struct row_delete_job row = {0};
         uint64_t log_index = 0;
         if (!atomic_load(&node->groups[slot].holds))
             continue;
+
+        /* Only the hash of the id fits into the argument, so the job's row must supply the id for read_job. */
         enum err err =
             store_visit_jobs(node->store, NULL, slot, jobs_with_id_hash(id_hash), take_log_index, &log_index);
         if (err == OK)
@@ -83,6 +94,7 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
             err = read_job(node, slot, row.job, &arena, &(struct recorded){0});
         (void)err;
     }
+
     arena_done(&arena);
     store_value_done(&value);
 }
@@ -114,6 +126,7 @@ static struct certificate_slot describe_slot(const struct group *group, const st
     assert(recorded->proof.is_purged);
     assert_in_tests(recorded->proof.is_applied);
     assert(replica_is_complete(group));
+
     struct raft_status status;
     raft_status(group->raft, &status);
     return (struct certificate_slot){.slot = group->slot,
@@ -138,6 +151,7 @@ static void set_subject(const struct node *node, const struct recorded *recorded
         statement->record = record;
         return;
     }
+
     assert(recorded->job.state == DELETE_JOB_DONE);
     struct certificate_job *job = arena_alloc(arena, sizeof(*job));
     *job = (struct certificate_job){.id = recorded->job.job,
@@ -154,11 +168,14 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
                           struct certificate_statement *statement, struct why *why)
 {
     struct certificate_slot *slots = arena_alloc(arena, node->groups_count * sizeof(*slots));
+
+    /* A delete is in one slot, and a job is in all of them. */
     slot_id first = 0;
     raft_index index = 0;
     bool is_delete = parse_delete_id(node, id, &first, &index);
     statement->slots = slots;
     slot_id end = is_delete ? first + 1 : node->groups_count;
+
     for (slot_id slot = first; slot < end; slot++) {
         struct group *group = &node->groups[slot];
         struct recorded recorded;
@@ -166,12 +183,14 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
             continue;
         enum err err =
             is_delete ? read_delete(node, slot, index, arena, &recorded) : read_job(node, slot, id, arena, &recorded);
+
         if (err == ERR_CORRUPT)
             damage_found(node, slot);
         else if (err != OK)
             node_fail(node, err, "cannot read the rows for a certificate");
         if (err != OK)
             return why_set(why, err, "cannot read slot %u", slot);
+
         if (!recorded.proof.is_purged)
             continue;
         if (statement->slots_count == 0)
@@ -181,6 +200,7 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
     return OK;
 }
 
+/* Signs a statement that has at least one slot. It is about either a delete or a job. */
 static void sign(const struct node *node, struct certificate_part *part)
 {
     const struct certificate_statement *statement = &part->statement;
@@ -188,6 +208,7 @@ static void sign(const struct node *node, struct certificate_part *part)
     assert(is_about_delete != is_about_job);
     if (is_about_delete)
         assert(statement->slots_count == 1);
+
     certificate_sign(node->world.key, statement, part->signature);
 }
 
@@ -201,6 +222,7 @@ enum err attest(struct node *node, struct bytes id, struct buf *out, struct why 
                                                   .build = LETHE_VERSION,
                                                   .removed = node->removed,
                                                   .removed_count = node->removed_count}};
+
     struct arena arena;
     arena_init(&arena);
     enum err err = add_slots(node, id, &arena, &part.statement, why);
@@ -210,6 +232,7 @@ enum err attest(struct node *node, struct bytes id, struct buf *out, struct why 
             sign(node, &part);
         attested_encode(out, &part);
     }
+
     arena_done(&arena);
     return err;
 }

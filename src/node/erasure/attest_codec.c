@@ -24,7 +24,8 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms, &slot->purged_ms);
 }
 
-/* Encodes or decodes the statement, depending on the direction of the codec. */
+/* Encodes or decodes the statement, depending on the direction of the codec. The record of a delete and the removed
+ * nodes are not part of the encoding. */
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;
@@ -52,17 +53,20 @@ void attested_encode(struct buf *buf, const struct certificate_part *part)
                                 .slots = (struct certificate_slot *)statement->slots,
                                 .slots_count = statement->slots_count,
                                 .part = *part};
+
     struct codec codec = codec_writer(buf);
     attested_fields(&codec, &attested);
 }
 
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret)
 {
+    /* The result points into the bytes that are decoded, so they are copied to the arena first. */
     struct codec codec = codec_reader(arena_copy(arena, answer), arena);
     struct attested *attested = arena_zero(arena, sizeof(*attested));
     attested_fields(&codec, attested);
     if (!codec_is_done(&codec))
         return false;
+
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the channels that the erasures of a slot cover, so that their purge need take no others.
+/* Finds the channels that the erasures of a slot cover, so that their purge can skip all other channels.
  *
  * - A delete or an edit with `erase` covers its channel. Its record names it.
- * - A job by user covers the channels in which its users had written, also if it has found no message there.
+ * - A job by user covers the channels in which its users had written, even if it has found no message there.
  * - Any other job covers the channels that it selects.
  *
- * All of this is read from replicated rows, so it holds after a restart and after a delta too. If anything is missing or
- * cannot be read, the channels count as unknown, and the caller purges all deletes of the slot. Thread: any. */
+ * All of this is read from replicated rows, so it holds after a restart and after a delta too. If anything is
+ * missing or cannot be read, the channels count as unknown, and the caller purges all deletes of the slot. Thread:
+ * any. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -26,6 +27,7 @@ struct channel_search {
 
 /* ---- the set of channels ---------------------------------------------------------------------- */
 
+/* Returns the channel's key in the map `names`: its type, followed by its id. The key is built in `space`. */
 static struct bytes name_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
@@ -41,6 +43,7 @@ bool erased_channels_has(const struct erased_channels *channels, struct channel 
     return map_find(channels->names, name_of(channel, space)) != NULL;
 }
 
+/* Adds the channel, unless it was found before. The search fails if there are more than search->max. */
 static void add_channel(struct channel_search *search, struct channel channel)
 {
     struct erased_channels *found = search->found;
@@ -62,6 +65,7 @@ void erased_channels_done(struct erased_channels *channels)
 
 /* ---- deletes and edits ------------------------------------------------------------------------ */
 
+/* Adds the channels that the delete log names for the erasures of the part. */
 static void add_recorded(struct channel_search *search)
 {
     const struct purge_part *part = search->part;
@@ -77,6 +81,7 @@ static void add_recorded(struct channel_search *search)
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
+/* Notes the channel numbers in `list` (each an le64), for add_numbered. */
 static void add_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
@@ -94,6 +99,8 @@ static void add_selected(struct channel_search *search, const struct selection *
     search->is_known &= store_iter_done(iter) == OK;
 }
 
+/* Adds the channels that an ended job covers. If the job has lost the names in its selection, its row lists the
+ * channels by their numbers instead. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
     if (job_has_users(job)) {
@@ -107,6 +114,7 @@ static void add_channels_of_job(struct channel_search *search, const struct row_
     }
 }
 
+/* A visitor for store_visit_jobs: adds the job's channels if the part must purge them. Returns whether to continue. */
 static bool visit_job(void *arg, const struct job_entry *entry)
 {
     struct channel_search *search = arg;
@@ -123,7 +131,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     return search->is_known;
 }
 
-/* Adds the channels in search->numbers. Nothing leads from a number to a name, so this reads the slot's channels. */
+/* Adds the channels in search->numbers. No index leads from a number to a name, so this scans the slot's channels.
+ * The search fails if a number is not found. */
 static void add_numbered(struct channel_search *search)
 {
     if (map_count(search->numbers) == 0)

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them: the
- * erasures, and all deletes (enum purge_scope).
+/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them: the erasures,
+ * and all deletes (enum purge_scope).
  *
- * The leader learns that from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica. It
- * then commits a PROOF command. From then on any replica can tell, with no other node, and a node that is down later
- * takes nothing back.
+ * The leader learns that from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica.
+ * It then commits a PROOF command. From then on, any replica can answer without asking another node, and the proof
+ * stays valid even if a node goes down.
  *
- * The leader makes such a call once a second while its slot has something to prove, and the call can succeed. A client
- * that asks for the state of a delete makes the same call, and so need not wait for that second. */
+ * The leader makes such a call once a second while its slot has something to prove, and the call can succeed. A
+ * client that asks for the state of a delete makes the same call, and so need not wait for that second. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -69,6 +69,7 @@ void proof_applied(struct group *group, struct msg_proven proven)
 
 /* ---- what the answers prove ------------------------------------------------------------------- */
 
+/* Whether the node has answered as a current member of the slot, and not as a former replica. */
 static bool has_member(const struct node_admin *answers, node_id id)
 {
     for (uint32_t i = 0; i < answers->items_count; i++)
@@ -89,33 +90,39 @@ static bool are_complete(const struct group *group, const struct node_admin *ans
     return answers->items_count < ARRAY_LEN(answers->items);
 }
 
-/* The answers prove nothing above the index in question, because they omit the former replicas that have reached it. */
+/* Returns what the answers prove: the lowest index of each kind. They prove nothing above the index in question,
+ * because they omit the former replicas that have reached it. */
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
                                        raft_index in_question)
 {
     struct command_proof ret = {.applied = in_question, .erased = in_question, .purged = in_question};
+
     node_id members[GROUP_NODES_MAX];
     static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
     for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
         node_set_add(&ret.replicas, (uint32_t)members[i]);
+
     for (uint32_t i = 0; i < answers->items_count; i++) {
         ret.applied = MIN(ret.applied, answers->items[i].applied);
         ret.erased = MIN(ret.erased, answers->items[i].purged[PURGE_ERASURES]);
         ret.purged = MIN(ret.purged, answers->items[i].purged[PURGE_ALL]);
     }
+
+    /* A proof must keep the order purged <= erased <= applied. */
     ret.erased = MIN(ret.erased, ret.applied);
     ret.purged = MIN(ret.purged, ret.erased);
     return ret;
 }
 
-/* Whether `proven` newly covers the log index `wanted`, which is 0 if nothing is wanted. */
+/* Whether the log index `wanted` is covered by `proven`, but not yet by `recorded`. `wanted` is 0 if nothing is
+ * wanted. */
 static bool newly_covers(raft_index proven, raft_index recorded, raft_index wanted)
 {
     return wanted > recorded && wanted <= proven;
 }
 
-/* Whether the proof is worth a log entry: it covers the delete that a client has asked about, or for the leader's own
- * call the oldest unproven one. */
+/* Whether the proof is worth a log entry. For a client's call, it must cover the delete that the client has asked
+ * about. For the leader's own call, it must cover the oldest unproven delete. */
 static bool is_news(const struct group *group, const struct node_call *call, struct command_proof proof)
 {
     const struct msg_unproven *known = &proof_of(group)->known;
@@ -123,6 +130,7 @@ static bool is_news(const struct group *group, const struct node_call *call, str
     raft_index to_apply = is_own ? known->unapplied : call->replicas.delete_index;
     raft_index to_erase = is_own ? known->unerased : call->replicas.delete_index;
     raft_index to_purge = is_own ? known->unpurged : call->replicas.delete_index;
+
     return newly_covers(proof.applied, known->proven.applied, to_apply) ||
            newly_covers(proof.erased, known->proven.erased, to_erase) ||
            newly_covers(proof.purged, known->proven.purged, to_purge);
@@ -159,14 +167,18 @@ void proof_finish_call(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_REPLICAS);
     assert(!call->priv.is_part); /* a part has the answer of one node only */
+
     const struct command command = {.kind = COMMAND_PROOF,
                                     .proof = proof_from(group, call->admin, call->replicas.delete_index)};
     assert_is_proven(command.proof, call);
+
     struct raft_pos pos;
     if (!should_record(group, call, command.proof) || route_propose_own(group, &command, &pos) != OK) {
         waiter_finish(group->node, call, OK, NULL);
         return;
     }
+
+    /* The call ends when the command is applied, so that its caller finds the proof in the slot's rows. */
     list_remove(&call->priv.link); /* from the calls that wait for other nodes */
     call->priv.index = pos.index;
     waiter_add_command(group, call);
@@ -174,6 +186,7 @@ void proof_finish_call(struct group *group, struct node_call *call)
 
 /* ---- the leader's own calls ------------------------------------------------------------------- */
 
+/* Prefetches the rows that read_unproven needs. */
 static void read_ahead(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
@@ -189,6 +202,7 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
         return true;
     if (!reads_pass(&proof->gate, group, read_ahead, 0))
         return false;
+
     enum err err = msg_find_unproven(group->node->msg, group->slot, &found);
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
@@ -196,6 +210,7 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
         node_fail(group->node, err, "cannot read which deletes are proven");
     if (err != OK)
         return false;
+
     assert_in_tests(found.proven.purged <= found.proven.applied);
     proof->known = found;
     proof->read_term = group->term;
@@ -205,9 +220,13 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
 /* Whether a call would probably prove something, as far as the leader can tell without asking. */
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
+    /* No purge can be proven before this node has done its own. */
     bool may_be_applied = known->unapplied != 0;
     bool may_be_purged = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
     may_be_purged |= known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
+
+    /* Raft knows how far each peer has applied, but not how far it has purged. A peer that is up can at least be
+     * asked. */
     struct raft_status status;
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < status.peers_count; i++) {
@@ -217,7 +236,7 @@ static bool is_promising(struct group *group, const struct msg_unproven *known)
     return may_be_applied || may_be_purged;
 }
 
-/* After an error, the next second tries again. */
+/* Ends the leader's own call. Errors are ignored, because proofs_second tries again. */
 static void call_done(struct node_call *call, void *arg)
 {
     struct slot_proof *proof = arg;
@@ -227,12 +246,14 @@ static void call_done(struct node_call *call, void *arg)
     proof->is_calling = false;
 }
 
+/* Starts the leader's own call if this node leads the slot, and the call would probably prove something. */
 static void prove_slot(struct group *group, struct slot_proof *proof)
 {
     if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
         return;
     if (!read_unproven(group, proof) || !is_promising(group, &proof->known))
         return;
+
     proof->call = (struct node_call){.kind = NODE_CALL_REPLICAS,
                                      .slot = group->slot,
                                      .replicas.delete_index = group->applied,

@@ -74,9 +74,9 @@ struct purge {
     struct purge_slot *slots; /* owned; one for each slot */
     struct pass passes[PASS_KINDS];
 
-    uint64_t scanned_ms; /* of the last scan */
+    uint64_t scanned_ms; /* when scan_slots last ran */
     slot_id next_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
-    bool has_new_scan;   /* no pass has been planned from it yet */
+    bool has_new_scan;   /* take_turns has not used the last scan yet */
 
     uint64_t gathering_ms;     /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
     uint64_t routine_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
@@ -113,6 +113,7 @@ static const struct {
 static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
 #undef X
 
+/* Whether the pass waits for an older RocksDB snapshot to be closed. */
 static bool waits_for_snapshot(const struct pass *pass)
 {
     return pass->blocked_by != NULL && strcmp(pass->blocked_by, "snapshot") == 0;
@@ -138,7 +139,7 @@ static bool is_working(const struct pass *pass)
     return pass->state != PASS_IDLE && pass->state != PASS_PAUSED;
 }
 
-/* Takes all slots out of the pass. */
+/* Takes all slots out of the pass, and makes it idle. */
 static void end_pass(struct node *node, struct pass *pass)
 {
     struct purge *purge = node->purge;
@@ -202,7 +203,7 @@ static bool can_purge(const struct group *group)
     return !is_log_held && group->state != REPLICA_REMOVING;
 }
 
-/* Whether a pass of this kind should begin. */
+/* Whether a pass of this kind should begin. If no slot needs one, also forgets why the last one was postponed. */
 static bool is_due(struct node *node, struct pass *pass)
 {
     if (pass->state != PASS_IDLE || node->now_ms < pass->resume_ms)
@@ -244,6 +245,7 @@ static void add_part(struct pass *pass, const struct group *group)
     slot->parts[pass->kind] = part;
 }
 
+/* Begins a pass: chooses its slots. take_turns lets it work. */
 static void plan(struct node *node, struct pass *pass)
 {
     assert(!pass->has_keys); /* rewrite_run would use those of the last pass */
@@ -260,7 +262,8 @@ static void plan(struct node *node, struct pass *pass)
     enter(node, pass, PASS_PAUSED, NULL);
 }
 
-/* Whether an urgent pass should begin. A job ends slot by slot, so the pass waits a little for the other slots. */
+/* Whether an urgent pass should begin. A job ends slot by slot, so the pass waits a little for running erasures, to
+ * cover all slots at once. */
 static bool is_urgent_pass_ready(struct node *node)
 {
     struct purge *purge = node->purge;
@@ -291,6 +294,8 @@ static void take_turns(struct node *node)
 {
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
+
+    /* After an urgent pass, no other is planned until the routine pass has had its time (end_pass). */
     bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
 
     if (purge->has_new_scan && !has_routine_turn) {
@@ -318,10 +323,13 @@ static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
+
+    /* The keys are collected only at the first run. Later runs continue the rewrite. */
     for (uint32_t i = 0; i < pass->parts_count && !pass->has_keys; i++)
         purge_add_keys(node->store, node->msg, &pass->parts[i], NODE_PURGE_RANGES_MAX / pass->parts_count,
                        &pass->files);
     pass->has_keys = true;
+
     pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
 }
 
@@ -335,6 +343,7 @@ static void postpone(struct node *node, struct pass *pass, const char *cause, ui
     end_pass(node, pass);
 }
 
+/* Postpones the pass after an error of store_purge. The error decides for how long. */
 static void rewrite_failed(struct node *node, struct pass *pass)
 {
     if (pass->err == ERR_CORRUPT) { /* the table must be repaired first */
@@ -362,6 +371,7 @@ static void rewrite_done(struct node_background_job *job)
 
     pass->postponed_by = NULL;
     if (pass->kept_by == NULL) {
+        /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
             node->purge->slots[i].log_to = node->groups[i].applied;
         enter(node, pass, PASS_SHORTENING, NULL);
@@ -387,6 +397,7 @@ static void shorten_logs(struct node *node, struct pass *pass)
         if (blocked_by != NULL && (is_patient || slot->parts[pass->kind] != NULL))
             pass->blocked_by = blocked_by;
     }
+
     if (pass->blocked_by == NULL)
         enter(node, pass, PASS_SHORTENED, NULL);
 }
@@ -457,12 +468,14 @@ static enum err save_run(struct disk_task *task, struct store_batch *batch, stru
     return OK;
 }
 
+/* Updates the slot's state in memory after its part of the pass is durable. */
 static void end_part(const struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     const struct purge_part *part = slot->parts[pass->kind];
     purged_index_saved(&slot->purged, part);
 
+    /* Other deletes may still be pending. The next scan finds out, because it reads the delete log again. */
     if (part->scope == PURGE_ERASURES) {
         slot->due.is_urgent = slot->due.is_read = false;
         return;
@@ -471,7 +484,7 @@ static void end_part(const struct pass *pass, const struct group *group)
     /* An install that has begun meanwhile can bring deletes of any age. */
     slot->due = (struct purge_due){.clear_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
-    slot->parts[PASS_ROUTINE] = NULL; /* if an urgent pass has done its work */
+    slot->parts[PASS_ROUTINE] = NULL; /* an urgent pass that took all deletes has done the routine one's work */
 }
 
 /* Called when the purged indexes are durable. The slots now count as purged, and the pass ends. */
@@ -509,6 +522,7 @@ void purge_tick(struct node *node)
     if (node->is_failed)
         return;
 
+    /* At most one pass works at a time. */
     struct pass *pass = &purge->passes[is_working(&purge->passes[PASS_URGENT]) ? PASS_URGENT : PASS_ROUTINE];
     if (!is_working(pass))
         take_turns(node);

@@ -18,6 +18,7 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
     purge_reread(group);
     if (!counts->is_counting)
         return;
+
     add(&counts->later, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
     /* Record the delete's time now, not at the next scan, so that the metric unpurged_since_s agrees with the
      * counts. */
@@ -36,16 +37,22 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 {
     struct purge_counts *counts = &slot->counts;
     struct msg_deletes_sum sum = {0};
+
+    /* The first call starts the counting. From here on, purge_deleted counts each new delete. */
     if (!counts->is_counting)
         *counts = (struct purge_counts){.is_counting = true, .counted = slot->purged.index, .old_end = group->applied};
+
     if (counts->counted >= counts->old_end || *max == 0)
         return OK;
     if (!reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
         return OK;
+
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
     if (err == OK) {
         assert(sum.count <= *max);
         add(&counts->old, (struct purge_count){sum.count, sum.messages, 0});
+
+        /* If fewer records were found than allowed, there are no more. */
         counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
         *max -= sum.count;
     }
@@ -72,6 +79,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
     struct purge_count sum = {0};
     bool is_loaded = true, is_counted = true, has_old = false;
     ret->unpurged_since_s = 0;
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
         uint64_t since_s = slot->due.since_ms / 1000;
@@ -84,8 +92,11 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))
             ret->unpurged_since_s = since_s;
     }
+
     if (!is_loaded && ret->unpurged_since_s == 0)
         ret->unpurged_since_s = NODE_UNKNOWN;
+
+    /* The size of old deletes is not known (struct purge_counts). */
     ret->unpurged_deletes = is_counted ? sum.deletes : NODE_UNKNOWN;
     ret->unpurged_messages = is_counted ? sum.messages : NODE_UNKNOWN;
     ret->unpurged_bytes = is_counted && !has_old ? sum.bytes : NODE_UNKNOWN;

@@ -55,8 +55,9 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->is_read = true;
     due->is_urgent = state.erase > slot->purged.erased;
 
-    /* A busy slot drops its oldest records long before their purge is due. Only a node that has not seen them come
-     * knows nothing of their age. */
+    /* Records up to the floor are gone, and their times with them: a busy slot removes its oldest records long
+     * before their purge is due. So clear_ms keeps a lower bound for these times while all unpurged records still
+     * exist. A node that has no such bound does not know their age. */
     if (state.floor <= purged)
         due->clear_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
     else if (due->clear_ms != 0)
@@ -76,11 +77,12 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
     struct row_purge_marker marker;
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_REMAINS, &marker);
-    /* markers are not replicated, so no install repairs this row: write a new marker that covers the whole log */
+    /* Markers are not replicated, so no install repairs this row. Write a new marker that covers the whole log. */
     if (err == ERR_CORRUPT)
         purge_put_marker(group, STORE_SLOT_REMAINS, MAX(group->last.index, group->applied));
     if (err != OK)
         return err;
+
     /* A marker can have a higher index than the applied entries. A purge ends at the applied index, so the marker
      * counts only up to there. */
     if (MIN(marker.log_index, group->applied) > slot->purged.index) {
@@ -89,6 +91,7 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
          * been overwritten, so their age is unknown. */
         slot->due.is_undated |= !slot->has_read_marker;
     }
+
     slot->has_read_marker = true;
     slot->due.read_at = group->applied;
     return OK;
@@ -128,24 +131,28 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         return OK;
     }
     slot->install.blocked_by = NULL;
+
+    /* Any applied entry can leave a marker. That matters only if nothing else is waiting for a purge. */
     bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
+
     if (!reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->purged.index))
         return OK;
     enum err err = due->is_read ? OK : read_deletes(group, slot);
     return err == OK ? read_marker(group, slot) : err;
 }
 
-/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself. A job
- * stays until it is purged, and so do all later delete records. So the pass comes earlier if these are to go earlier. */
+/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself. The
+ * row of a job is kept until it is purged, and so are all later delete records. So a short retention of the delete
+ * log brings the pass forward. */
 static uint64_t routine_age_ms(const struct node *node)
 {
     return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
 }
 
-/* The first comment of this file has the rules. The rows of a removed replica, and deletes of unknown age, are due after
- * a short delay, which lets one pass cover many slots. */
+/* The first comment of this file has the rules. The rows of a removed replica, and deletes of unknown age, are due
+ * after a short delay, so that one pass covers many slots. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind)
 {
     const struct purge_due *due = &slot->due;
@@ -161,6 +168,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
         return true;
     if (due->since_ms < node_ago_ms(node, age_ms))
         return true;
+
     uint64_t known_for_ms = node->now_ms - due->known_ms; /* monotonic, so a wrong clock cannot delay the purge */
     if (known_for_ms >= age_ms)
         return true;
@@ -173,16 +181,19 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     const struct purge_slot *slot = purge_slot_of(group);
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group);
+
     if (slot->due.since_ms != 0) {
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
                       MAX((int64_t)(node_ago_ms(node, deadline_ms) - slot->due.since_ms),
                           (int64_t)(node->now_ms - slot->due.known_ms - deadline_ms)),
                       blocked_by);
     }
+
     if (slot->install.blocked_by != NULL) {
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
                       (int64_t)(node->now_ms - deadline_ms) - slot->install.since_ms, slot->install.blocked_by);
     }
+
     if (slot->purged.state == PURGED_DROPPED) {
         uint64_t due_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);

@@ -18,9 +18,9 @@ enum {
     CHANNEL_RANGES_MAX = 256
 };
 
-/* Adds to `files`, the list of key ranges to purge, those of the pending deletes of a channel, or with NULL of all
- * channels. Returns false if these are not all: there are `max` ranges or more, a record's channel was forgotten so that
- * its keys are unknown, or the delete log cannot be read. */
+/* Adds the key ranges of the pending deletes to `files`: those of one channel, or of all channels if `channel` is
+ * NULL. Returns false if some may be missing: there are `max` ranges or more, a record's channel was forgotten so
+ * that its keys are unknown, or the delete log cannot be read. */
 static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
                         struct store_purge *files)
 {
@@ -31,6 +31,8 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
     while (is_named && files->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         is_named = record->channel.id.len > 0;
+
+        /* With too many ranges, the loop runs once, and adds one range that spans them all. */
         uint32_t step = record->ranges_count > RECORD_RANGES_MAX ? record->ranges_count : 1;
         for (uint32_t i = 0; i < record->ranges_count; i += step) {
             struct range seqs = {record->ranges[i].start, record->ranges[i + step - 1].end};
@@ -38,6 +40,7 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
             store_purge_add_messages(files, part->slot, record->channel, seqs);
         }
     }
+
     return store_iter_done(iter) == OK && is_named && files->ranges_count < limit;
 }
 
@@ -57,15 +60,15 @@ static bool has_all_records(struct msg *msg, const struct purge_part *part)
     return state.floor <= part->before.index;
 }
 
-/* Whether the files may have rows that no record and no job tells of: those of a dropped replica, or those that a full
- * install has removed. */
+/* Whether the files may have rows that no record and no job refers to: those of a dropped replica, or those that a
+ * full install has removed. */
 static bool has_unrecorded_rows(struct store *store, const struct purge_part *part)
 {
     return part->before.state == PURGED_DROPPED || is_marked(store, part, STORE_SLOT_REPLACED, part->before.index);
 }
 
-/* Adds the old rows that have names. Nothing says whose these are, so every pass takes them all. Returns false if a row
- * cannot be read (the node loop reports the damage). */
+/* Adds the removed or replaced rows that contain names, for example of users. Nothing records whose names these are,
+ * so every pass takes them all. Returns false if a row cannot be read (the node loop reports the damage). */
 static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *files)
 {
     raft_index erased = part->before.erased;
@@ -78,7 +81,8 @@ static bool add_names(struct store *store, const struct purge_part *part, struct
 
 /* ---- the channels of erasures ----------------------------------------------------------------- */
 
-/* Whether a purge of these channels may leave anything pending. The answer decides only what the pass costs. */
+/* Whether a purge of only these channels may leave other bytes to purge. The answer decides only what the pass
+ * costs. */
 static bool has_other_deletes(struct store *store, struct msg *msg, const struct purge_part *part,
                               const struct erased_channels *channels)
 {
@@ -103,12 +107,14 @@ static void add_channels(struct store *store, struct msg *msg, const struct purg
         if (!add_deletes(store, part, &channels->items[i], max_of_each, files))
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
 
+    /* The floor is read after the records, because records can be removed meanwhile. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
 }
 
-/* Returns false if the part must take all deletes, or can do so at no cost. */
+/* Adds the pending deletes of the channels that the part's erasures cover. Returns false if the part must take all
+ * deletes instead, or can do so at no extra cost. */
 static bool add_erasures(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                          struct store_purge *files)
 {
@@ -124,7 +130,8 @@ static bool add_erasures(struct store *store, struct msg *msg, const struct purg
 
 /* ---- all channels ----------------------------------------------------------------------------- */
 
-/* Returns false if the ranges may not cover all deleted bytes. */
+/* Adds the pending deletes of all channels, and expired dedup rows. Returns false if the ranges may not cover all
+ * deleted bytes. */
 static bool add_all_deletes(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                             struct store_purge *files)
 {

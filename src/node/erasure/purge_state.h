@@ -97,7 +97,7 @@ struct erased_channels {
  * for certain, or are more than `max`. */
 MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
                                    struct erased_channels *ret);
-/* Whether the slot has kept all rows that tell of these channels and their deletes. Call it after the last read of such
+/* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of such
  * rows, because the node applies entries meanwhile. */
 MUST_USE bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part);
 bool erased_channels_has(const struct erased_channels *channels, struct channel channel);
@@ -106,7 +106,7 @@ void erased_channels_done(struct erased_channels *channels);
 /* ---- purged_index.c --------------------------------------------------------------------------- */
 /* Returns the slot's purged index, and reads it from the store at the first call. */
 const struct purged_index *purged_index_load(struct group *group);
-/* Adds to the disk's batch that the part was done at time_ms. */
+/* Adds the slot's new purged or erased index to the disk's batch, with the time time_ms. */
 void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms);
 /* Raises the slot's indexes in memory. Call it when that batch is durable. */
 void purged_index_saved(struct purged_index *purged, const struct purge_part *part);

@@ -68,7 +68,8 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
 
 void purged_index_saved(struct purged_index *purged, const struct purge_part *part)
 {
-    /* The pass has skipped the deletes up to the indexes that it began with. A slot that loses its rows leaves the pass. */
+    /* The pass has skipped the deletes up to the indexes that it began with, so these must not have gone back. A
+     * slot that loses its rows is taken out of the pass. */
     assert(purged->state == part->before.state);
     assert(purged->index == part->before.index);
     assert(purged->erased >= part->before.erased);
@@ -85,9 +86,12 @@ void purge_dropped(struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
+
+    /* A running pass must not store its result for rows that are gone. */
     slot->purged = dropped_now(group->node);
     slot->parts[PASS_URGENT] = slot->parts[PASS_ROUTINE] = NULL;
     slot->counts = (struct purge_counts){0};
+
     store_put_purged(batch, group->slot, STORE_SLOT_PURGED, DROPPED_ROW);
     store_put_slot_value(batch, group->slot, STORE_SLOT_ERASED, BYTES_NONE);
 }
@@ -116,9 +120,9 @@ static raft_index highest_claim(struct group *group)
     return ret;
 }
 
-/* Every install discards log entries, and stores its progress, which has a key. A full install also removes all rows, and
- * a delta can remove dedup rows and user rows. That holds also for a replica that has applied nothing: it can have the
- * rows of an unfinished install. */
+/* Every install discards log entries, and stores its progress, which contains the key of a row. A full install also
+ * removes all rows, and a delta can remove dedup rows and user rows. All of this must be purged, even on a replica
+ * that has applied nothing: it can have the rows of an unfinished install. */
 void purge_replaced(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -134,10 +138,11 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marked);
     }
 
-    /* The progress is new even if the install brings the same rows again. */
+    /* The stored progress is new even if the install brings the same rows again. So this marker must be above what
+     * the slot counts as purged. */
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, MIN(highest_claim(group), index) + 1));
 
-    /* The new rows may have messages that were deleted above `index`. */
+    /* The new rows may have messages that were deleted above `index`, and that already count as purged. */
     if (highest_claim(group) > index)
         purge_dropped(group);
 
@@ -168,6 +173,7 @@ const char *purge_find_leftover(struct group *group)
 {
     if (group->state != REPLICA_REMOVED && !replica_is_blank(group))
         return "removing a replica";
+
     /* A crash can leave log entries of a removed replica. */
     bool has_entries = replica_is_removed(group) && group->last.index > group->base.index;
     bool has_rows = purged_index_load(group)->state == PURGED_DROPPED;
