@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Produces this node's part of a certificate of erasure. The node signs what its replicas have recorded (proof.c): that
- * all nodes have purged one delete, or all deletes of one job. It asks no other node, and every replica of a slot states
- * the same. src/certificate defines the statement. */
+ * all nodes have purged one delete, or all deletes of one job. It asks no other node, and every replica of a slot
+ * states the same. src/certificate defines the statement. */
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -42,8 +42,10 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
     struct msg_delete_jobs found;
     *ret = (struct recorded){0};
     enum err err = msg_list_delete_jobs(node->msg, &query, arena, &found, NULL);
-    if (err != OK || found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
+    if (err != OK)
         return err;
+    if (found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
+        return OK;
 
     ret->job = found.items[0];
     return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof, NULL);
@@ -58,7 +60,9 @@ static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)
     struct arena arena;
     (void)unused;
     arena_init(&arena);
-    enum err err = read_delete(node, (slot_id)(place % SLOTS_MAX), place / SLOTS_MAX, &arena, &(struct recorded){0});
+    slot_id slot = (slot_id)(place % SLOTS_MAX);
+    raft_index index = place / SLOTS_MAX;
+    enum err err = read_delete(node, slot, index, &arena, &(struct recorded){0});
     (void)err;
     arena_done(&arena);
 }
@@ -103,8 +107,12 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 static bool parse_delete_id(const struct node *node, struct bytes id, slot_id *ret_slot, raft_index *ret_index)
 {
     uint64_t slot, index;
-    if (!number_parse_pair(id, UINT64_MAX / SLOTS_MAX - 1, &slot, &index) || slot >= node->groups_count || index == 0)
+    const uint64_t max = UINT64_MAX / SLOTS_MAX - 1; /* so that both fit into the argument of prefetch_delete */
+    if (!number_parse_pair(id, max, &slot, &index))
         return false;
+    if (slot >= node->groups_count || index == 0)
+        return false;
+
     *ret_slot = (slot_id)slot;
     *ret_index = index;
     return true;

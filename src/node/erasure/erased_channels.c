@@ -120,8 +120,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     struct channel_search *search = arg;
     const struct purge_part *part = search->part;
     struct row_delete_job job;
-    search->is_known &=
-        store_get_delete_job(search->store, NULL, part->slot, entry->log_index, &search->value, &job) == OK;
+    enum err err = store_get_delete_job(search->store, NULL, part->slot, entry->log_index, &search->value, &job);
+    search->is_known &= err == OK;
     if (!search->is_known)
         return false;
 
@@ -138,8 +138,9 @@ static void add_numbered(struct channel_search *search)
     if (map_count(search->numbers) == 0)
         return;
 
+    const int all_types = -1;
     struct store_iter *iter =
-        store_iter_channels(search->store, NULL, search->part->slot, -1, BYTES_NONE, (struct channel){0});
+        store_iter_channels(search->store, NULL, search->part->slot, all_types, BYTES_NONE, (struct channel){0});
     while (search->is_known && map_count(search->numbers) > 0 && store_iter_next(iter))
         if (map_remove_u64(search->numbers, store_iter_channel_row(iter)->number) != NULL)
             add_channel(search, store_iter_channel(iter));

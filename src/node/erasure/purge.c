@@ -11,8 +11,8 @@
  *   urgent    takes the channels of the erasures, and is usually done in a second or two
  *   routine   takes all deletes. Beside a retention rule it rewrites nearly every table, which can take hours
  *
- * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in any
- * pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
+ * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in
+ * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -157,8 +157,8 @@ static void end_pass(struct node *node, struct pass *pass)
 /* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
 
 /* Updates what each slot has to purge. A slot rereads its delete log and its purge marker after an event, such as a
- * delete (purge_reread). Each scan also makes a few slots reread them in rotation, so that a missed event cannot prevent
- * a purge. */
+ * delete (purge_reread). Each scan also makes a few slots reread them in rotation, so that a missed event cannot
+ * prevent a purge. */
 static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
@@ -216,13 +216,15 @@ static bool is_due(struct node *node, struct pass *pass)
     return false;
 }
 
-/* Whether a pass that begins now takes the slot. Each pass shortens all Raft logs, so a routine pass takes all slots that
- * have anything to purge, and an urgent one all dropped replicas. */
+/* Whether a pass that begins now takes the slot. Each pass shortens all Raft logs, so a routine pass takes all slots
+ * that have anything to purge, and an urgent one all dropped replicas. */
 static bool takes_slot(const struct pass *pass, const struct group *group)
 {
     const struct purge_slot *slot = purge_slot_of(group);
     bool is_urgent = slot->due.is_urgent || slot->purged.state == PURGED_DROPPED;
-    return (pass->kind == PASS_ROUTINE || is_urgent) && has_unpurged_bytes(slot) && can_purge(group);
+    if (pass->kind == PASS_URGENT && !is_urgent)
+        return false;
+    return has_unpurged_bytes(slot) && can_purge(group);
 }
 
 /* Adds the slot to the pass that is being planned. */
@@ -314,7 +316,8 @@ static void take_turns(struct node *node)
 
 static void retry_rewrite(struct node *node, struct pass *pass)
 {
-    if (ms_in_state(node, pass) >= (waits_for_snapshot(pass) ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS))
+    uint64_t interval_ms = waits_for_snapshot(pass) ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS;
+    if (ms_in_state(node, pass) >= interval_ms)
         start_rewrite(node, pass);
 }
 
@@ -325,10 +328,12 @@ static void rewrite_run(struct node_background_job *job)
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
 
     /* The keys are collected only at the first run. Later runs continue the rewrite. */
-    for (uint32_t i = 0; i < pass->parts_count && !pass->has_keys; i++)
-        purge_add_keys(node->store, node->msg, &pass->parts[i], NODE_PURGE_RANGES_MAX / pass->parts_count,
-                       &pass->files);
-    pass->has_keys = true;
+    if (!pass->has_keys) {
+        uint32_t max_ranges = NODE_PURGE_RANGES_MAX / pass->parts_count;
+        for (uint32_t i = 0; i < pass->parts_count; i++)
+            purge_add_keys(node->store, node->msg, &pass->parts[i], max_ranges, &pass->files);
+        pass->has_keys = true;
+    }
 
     pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
 }
@@ -523,7 +528,10 @@ void purge_tick(struct node *node)
         return;
 
     /* At most one pass works at a time. */
-    struct pass *pass = &purge->passes[is_working(&purge->passes[PASS_URGENT]) ? PASS_URGENT : PASS_ROUTINE];
+    struct pass *pass = &purge->passes[PASS_URGENT];
+    if (!is_working(pass))
+        pass = &purge->passes[PASS_ROUTINE];
+
     if (!is_working(pass))
         take_turns(node);
     else if (states[pass->state].tick != NULL)

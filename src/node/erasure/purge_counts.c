@@ -48,15 +48,16 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
         return OK;
 
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
-    if (err == OK) {
-        assert(sum.count <= *max);
-        add(&counts->old, (struct purge_count){sum.count, sum.messages, 0});
+    if (err != OK)
+        return err;
 
-        /* If fewer records were found than allowed, there are no more. */
-        counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
-        *max -= sum.count;
-    }
-    return err;
+    assert(sum.count <= *max);
+    add(&counts->old, (struct purge_count){sum.count, sum.messages, 0});
+
+    /* If fewer records were found than allowed, there are no more. */
+    counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
+    *max -= sum.count;
+    return OK;
 }
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
@@ -89,7 +90,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted >= slot->counts.old_end;
         has_old |= slot->counts.old.messages > 0;
         purge_offer_overdue(&node->groups[i], ret);
-        if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))
+        bool is_oldest = ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s;
+        if (since_s != 0 && is_oldest)
             ret->unpurged_since_s = since_s;
     }
 

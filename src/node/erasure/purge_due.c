@@ -28,8 +28,8 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
     due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS; /* a clock was wrong */
 }
 
-/* Reads the slot's state, and its first delete above both `purged` and the floor. A search below the floor would step over
- * all removed records. */
+/* Reads the slot's state, and its first delete above both `purged` and the floor. A search below the floor would step
+ * over all removed records. */
 static enum err read_first(struct node *node, slot_id slot, raft_index purged, struct msg_slot_state *ret_state,
                            struct msg_deletes_sum *ret_first)
 {
@@ -117,7 +117,10 @@ static void read_all_ahead(struct node *node, slot_id slot, uint64_t purged)
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
     uint64_t time_ms = node_time_ms(group->node), since_ms = slot->due.since_ms;
-    uint64_t age_ms = since_ms != 0 && since_ms < time_ms ? time_ms - since_ms : 0;
+    uint64_t age_ms = 0;
+    if (since_ms != 0 && since_ms < time_ms)
+        age_ms = time_ms - since_ms;
+
     owed_set(&slot->install, group->node->now_ms - age_ms, replica_is_removed(group) ? NULL : "installing");
     slot->due = (struct purge_due){0};
 }
@@ -137,10 +140,15 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     if (due->is_read && !may_have_new_marker)
         return OK;
 
-    if (!reads_pass(&slot->due_gate, group, due->is_read ? read_marker_ahead : read_all_ahead, slot->purged.index))
+    reads_function *read_ahead = due->is_read ? read_marker_ahead : read_all_ahead;
+    if (!reads_pass(&slot->due_gate, group, read_ahead, slot->purged.index))
         return OK;
-    enum err err = due->is_read ? OK : read_deletes(group, slot);
-    return err == OK ? read_marker(group, slot) : err;
+    if (!due->is_read) {
+        enum err err = read_deletes(group, slot);
+        if (err != OK)
+            return err;
+    }
+    return read_marker(group, slot);
 }
 
 /* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself. The
@@ -183,10 +191,10 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     const char *blocked_by = purge_blocked_by(group);
 
     if (slot->due.since_ms != 0) {
-        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
-                      MAX((int64_t)(node_ago_ms(node, deadline_ms) - slot->due.since_ms),
-                          (int64_t)(node->now_ms - slot->due.known_ms - deadline_ms)),
-                      blocked_by);
+        /* As in purge_is_due, both clocks count, so that a wrong cluster time cannot hide the delay. */
+        int64_t by_cluster_ms = (int64_t)(node_ago_ms(node, deadline_ms) - slot->due.since_ms);
+        int64_t by_monotonic_ms = (int64_t)(node->now_ms - slot->due.known_ms - deadline_ms);
+        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(by_cluster_ms, by_monotonic_ms), blocked_by);
     }
 
     if (slot->install.blocked_by != NULL) {

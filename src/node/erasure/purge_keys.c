@@ -44,7 +44,8 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
     return store_iter_done(iter) == OK && is_named && files->ranges_count < limit;
 }
 
-/* Whether the slot has a purge marker of this kind above the log index `purged`. Also true if the marker cannot be read. */
+/* Whether the slot has a purge marker of this kind above the log index `purged`. Also true if the marker cannot be
+ * read. */
 static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind, raft_index purged)
 {
     struct row_purge_marker marker;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. A *pass* is one run
- * of the purge, over one or more slots. Thread: loop, unless a comment says otherwise. */
+/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. A *pass* is one
+ * run of the purge, over one or more slots. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -27,8 +27,8 @@ struct purged_index {
 struct purge_due {
     uint64_t since_ms; /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
     uint64_t known_ms; /* monotonic time at which this process first set since_ms */
-    /* A cluster time before which this node has applied none of the deletes that are not purged; 0: unknown. It dates the
-     * deletes whose records are gone. */
+    /* A cluster time before which this node has applied none of the deletes that are not purged; 0: unknown. It dates
+     * the deletes whose records are gone. */
     uint64_t clear_ms;
     bool is_urgent;     /* an erasure is not purged */
     bool is_undated;    /* the oldest delete or marker may be much older than since_ms */
@@ -44,7 +44,8 @@ struct purge_count {
 struct purge_counts {
     bool is_counting; /* false: all other fields are zero */
     /* "Old" deletes are those up to log index old_end, which were applied before the counting began. They are counted
-     * by reading their records, which is done up to log index `counted` so far. The size of their messages is unknown. */
+     * by reading their records, which is done up to log index `counted` so far. The size of their messages is
+     * unknown. */
     struct purge_count old, later;
     raft_index counted, old_end;
 };
@@ -97,8 +98,8 @@ struct erased_channels {
  * for certain, or are more than `max`. */
 MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
                                    struct erased_channels *ret);
-/* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of such
- * rows, because the node applies entries meanwhile. */
+/* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of
+ * such rows, because the node applies entries meanwhile. */
 MUST_USE bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part);
 bool erased_channels_has(const struct erased_channels *channels, struct channel channel);
 void erased_channels_done(struct erased_channels *channels);

@@ -5,8 +5,9 @@
  *   erased index   The same holds for each erasure up to this index, and for all earlier deletes in its channels.
  *
  * Nor did any file have a log entry up to either index. Each run of the purge (a *pass*, see purge.c) raises the erased
- * index, and one that takes all deletes of the slot raises both. Later events cannot make these statements false. So the
- * indexes go back only when the replica loses its rows: when the replica is removed, or replaced by an older copy. */
+ * index, and one that takes all deletes of the slot raises both. Later events cannot make these statements false. So
+ * the indexes go back only when the replica loses its rows: when the replica is removed, or replaced by an older
+ * copy. */
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
 #include "node/health/fail.h"
@@ -129,7 +130,8 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The slot may already be purged up to the applied index. So if unapplied entries are discarded, the marker needs a
      * higher index, or it would count as purged. */
-    raft_index discarded = group->last.index > group->applied ? group->applied + 1 : group->applied;
+    bool has_unapplied = group->last.index > group->applied;
+    raft_index discarded = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marked = MAX(index, discarded);
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marked);
@@ -140,14 +142,15 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The stored progress is new even if the install brings the same rows again. So this marker must be above what
      * the slot counts as purged. */
-    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, MIN(highest_claim(group), index) + 1));
+    raft_index claimed = MIN(highest_claim(group), index);
+    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, claimed + 1));
 
     /* The new rows may have messages that were deleted above `index`, and that already count as purged. */
     if (highest_claim(group) > index)
         purge_dropped(group);
 
-    /* Leave the running passes. Their other slots need not wait for the install, and store_purge proves nothing for a slot
-     * whose rows are all removed meanwhile. */
+    /* Leave the running passes. Their other slots need not wait for the install, and store_purge proves nothing for a
+     * slot whose rows are all removed meanwhile. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++)
         if (!purge_is_saving(group->node, kind))
             slot->parts[kind] = NULL;
