@@ -55,7 +55,8 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
 /* Answers NODE_JOB_ASK_ATTEST. id names a delete ("3-17") or a delete job. The statement covers the slots whose
  * replicas on this node have recorded that all nodes have purged it; there may be none. Appends it to out, with its
- * signature. Errors: ERR_NOT_SUPPORTED  the node has no key;  and those of reading the store */
+ * signature.
+ * Errors: ERR_NOT_SUPPORTED  the node has no key;  and those of reading the store */
 MUST_USE enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why);
 /* Appends a statement and its signature to buf, for node_attested_decode. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);

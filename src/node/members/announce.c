@@ -51,6 +51,8 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
     const struct membership *membership = node->membership;
     if (group->role == RAFT_LEADER)
         return node->options.id;
+
+    /* A leader's own report comes first, because it also covers slots of which this node has no replica. */
     for (uint32_t i = 0; i < membership->reports_count; i++) {
         const struct report *report = &membership->reports[i];
         if (is_fresh(node, report) && (report->slots[slot] & REPORT_LEADS) != 0)
@@ -78,6 +80,7 @@ static void note_settled(struct node *node)
 {
     struct membership *membership = node->membership;
     uint64_t revision = membership->table.revision;
+
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         if ((own_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
             membership->slots[slot].settled = revision;
@@ -119,6 +122,7 @@ struct announcement {
     node_id to;
 };
 
+/* Stores a node's answer to an announcement in `report`. An invalid answer is ignored. */
 static void take_report(struct node *node, struct report *report, struct bytes answer)
 {
     struct reader reader = reader_of(answer);
@@ -138,32 +142,41 @@ static void announcement_done(struct node_call *call, void *arg)
     struct node *node = announcement->node;
     struct report *report = find_report(node->membership, announcement->to);
     const struct peer *peer = node_find_peer(node, announcement->to);
+
+    /* The peer may not have received the table, so send_table must try again. */
     if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
+
     assert(report != NULL); /* reports are never removed */
     assert(report->is_pending);
     report->is_pending = false;
     if (call->err == OK && call->answer != NULL)
         take_report(node, report, blob_bytes(call->answer));
+
     blob_unref(call->answer);
     free(announcement);
 }
 
+/* Encodes an announcement (see the top of the file). has_table adds the member table, and has_cluster the cluster
+ * identity. */
 static struct blob *encode_announcement(const struct node *node, bool has_table, bool has_cluster)
 {
     const struct members *members = &node->membership->table;
     struct buf buf = BUF_INIT, table = BUF_INIT, cluster = BUF_INIT;
     buf_put_le64(&buf, members->revision);
+
     uint32_t slots = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
     buf_put_varint(&buf, slots);
     for (slot_id slot = 0; slot < slots; slot++)
         buf_put_varint(&buf, announce_find_leader(node, slot));
+
     if (has_table)
         members_encode(&table, members);
     if (has_cluster)
         cluster_identity_encode_row(&cluster, &node->membership->identity, &node->membership->first);
     buf_put_block(&buf, buf_bytes(&table));
     buf_put_block(&buf, buf_bytes(&cluster));
+
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     buf_done(&table);
@@ -171,15 +184,18 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     return ret;
 }
 
+/* Sends an announcement to the node of this report, unless the last one still waits for its answer. */
 static void announce(struct node *node, struct report *report)
 {
     assert(report->node != node->options.id);
     if (report->is_pending)
         return;
+
     uint64_t revision = node->membership->table.revision;
     const struct peer *peer = node_find_peer(node, report->node);
     bool is_blank = peer != NULL && notes_of(node, peer)->is_blank;
     bool may_lack_table = is_blank || report->revision != revision;
+
     struct announcement *announcement = alloc_zero(sizeof(*announcement));
     announcement->node = node;
     announcement->to = report->node;
@@ -190,6 +206,8 @@ static void announce(struct node *node, struct report *report)
     call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
     call->arg = announcement;
+
+    /* announcement_done frees the announcement, also if it cannot be sent. */
     report->is_pending = true;
     waiter_open(node, call);
     if (!forward_call(&node->groups[0], call, report->node))
@@ -203,6 +221,7 @@ static struct report *report_of(struct node *node, node_id id)
     struct report *known = find_report(membership, id);
     if (known != NULL)
         return known;
+
     membership->reports =
         alloc_resize(membership->reports, membership->reports_count + 1, sizeof(*membership->reports));
     struct report *report = &membership->reports[membership->reports_count++];
@@ -222,6 +241,7 @@ static void send_table(struct node *node)
     uint64_t revision = node->membership->table.revision;
     if (revision == 0)
         return;
+
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         struct peer_notes *notes = &node->membership->notes[i];
@@ -257,17 +277,22 @@ void announce_second(struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
         invite(node, &node->peers[i]);
+
     if (node->groups[0].role != RAFT_LEADER) {
         send_table(node);
         return;
     }
+
     /* Announcements are unnecessary while every node holds every slot, because all nodes know the leaders. */
     const struct members *table = &node->membership->table;
     if (table->revision == 0 && table->rows_count <= table->replica_count)
         return;
+
+    /* This node leads slot 0, and gets no announcement itself. So it takes the leaders from the reports. */
     note_settled(node);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
+
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         if (id != node->options.id)
@@ -302,8 +327,8 @@ static bool take_leaders(struct node *node, struct reader *reader, bool is_from_
     return true;
 }
 
-/* Whether to believe a node that is not a member here. It may have been added while this node was away, and be needed for
- * a majority. */
+/* Whether to accept a table from a node that this node does not know as a member. The sender may have been added
+ * while this node was away, and may be needed for a majority. */
 static bool accepts_table(const struct node *node, node_id from, const struct members *table)
 {
     /* As long as a member leads slot 0, that member sends every new table. */
@@ -322,6 +347,8 @@ static bool accepts_table(const struct node *node, node_id from, const struct me
 void member_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* Decode the announcement. Its leaders are recorded on the way. */
     struct reader reader = reader_of(blob_bytes(call->command));
     uint64_t revision = reader_le64(&reader);
     node_id from = forward_sender(node, call);
@@ -333,24 +360,32 @@ void member_announcement(struct group *group, struct node_call *call)
     is_valid &= reader_is_done(&reader);
     if (is_valid && has_table)
         is_valid = members_decode(bytes, &table, NULL) == OK;
+
     if (!is_valid) {
         waiter_finish(node, call, ERR_BAD_FORMAT, NULL);
         return;
     }
+
     table.revision = has_table ? revision : 0;
+
+    /* A blank node takes the announcement as an invitation to join the cluster, and sends no report. */
     if (members_is_blank(node)) {
         enum err err = offer_take(node, cluster, &table);
         members_done(&table);
         waiter_finish(node, call, err, NULL);
         return;
     }
+
     if (!is_from_member && !accepts_table(node, from, &table)) {
         members_done(&table);
         waiter_finish(node, call, ERR_UNREADY, NULL);
         return;
     }
+
     if (has_table)
         table_adopt(node, &table);
+
+    /* Answer with this node's report. It has the revision of the table that was just adopted. */
     uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         slots[slot] = own_bits(&node->groups[slot]);

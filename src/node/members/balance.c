@@ -28,7 +28,7 @@ enum {
 
 /* ---- the plan: no side effects --------------------------------------------------------------- */
 
-/* Returns the candidate that leads the fewest slots, or BALANCE_NO_NODE. */
+/* Returns the candidate with spare capacity that leads the fewest slots, or BALANCE_NO_NODE. */
 static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *capacity,
                               const struct node_leader_plan *plan)
 {
@@ -47,6 +47,8 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
                   struct node_leader_plan *plan)
 {
     while (plan->moves_count < most) {
+        /* Find the move with the greatest gain, which is the difference between the numbers of slots that the two
+         * nodes lead. A gain of 1 would only swap these numbers. */
         uint32_t best = 0, best_gain = 1;
         uint8_t best_to = BALANCE_NO_NODE;
         for (uint32_t i = 0; i < slots_count; i++) {
@@ -62,6 +64,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
         }
         if (best_to == BALANCE_NO_NODE)
             return;
+
         struct node_leader_count *from = &plan->nodes[slots[best].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
         assert(from->after >= to->after + 2); /* so no later move reverses this one */
@@ -107,6 +110,7 @@ void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, s
 
 /* ---- automatic balancing: loop --------------------------------------------------------------- */
 
+/* Whether the delay after a failed transfer to the peer is over. */
 static bool may_retry(const struct node *node, const struct peer_notes *notes)
 {
     return notes->failed_ms == 0 || node->now_ms - notes->failed_ms >= notes->failed_wait_ms;
@@ -131,11 +135,13 @@ static void check_moves(struct node *node)
         struct raft_status status;
         if (slot->handed_to == 0)
             continue;
+
         raft_status(group->raft, &status);
         bool awaits_leader = group->leader == 0 && atomic_load(&group->holds);
         bool is_open = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
         if (is_open)
             continue;
+
         const struct peer *peer = node_find_peer(node, slot->handed_to);
         struct peer_notes *notes = peer == NULL ? NULL : notes_of(node, peer);
         if (group->role == RAFT_LEADER && notes != NULL)
@@ -162,6 +168,8 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
         return 0;
     if (!is_steadily_up(node, peer) || !may_retry(node, notes))
         return 0;
+
+    /* After a failure, the peer gets one slot as a trial. */
     return notes->failed_wait_ms != 0 ? 1 : UINT32_MAX;
 }
 
@@ -173,12 +181,14 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     uint32_t low_mb = space_low_mb(&group->node->options);
     struct raft_status status;
     raft_status(group->raft, &status);
+
     bool is_busy = status.transferring || status.config_pending;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
         if (node != BALANCE_NO_NODE && peer->has_reported_disk && peer->disk_free_mb < low_mb)
             capacity[node] = 0;
+
         bool is_up_to_date =
             peer->active && peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index;
         if (!is_busy && is_up_to_date && peer->may_lead)
@@ -197,6 +207,7 @@ bool balance_hand_over(struct group *group, node_id to)
     assert(group->role == RAFT_LEADER);
     if (raft_transfer(group->raft, to) != OK)
         return false; /* the next second plans again */
+
     membership_of(group)->handed_to = to;
     group_dirty(group);
     return true;
@@ -226,6 +237,7 @@ void balance_second(struct node *node)
     bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
     if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
+
     struct node_leader_move moves[MOVES_MAX];
     struct node_leader_plan plan = {.moves = moves};
     uint32_t capacity[NODE_MEMBERS_MAX];
@@ -233,10 +245,13 @@ void balance_second(struct node *node)
         plan.nodes[plan.nodes_count] = (struct node_leader_count){.node = node->peers[i].member.id};
         capacity[plan.nodes_count++] = capacity_of(node, &node->peers[i]);
     }
+
+    /* Count the slots that each node leads. */
     struct balance_slot *slots = arena_zero(&node->scratch, node->groups_count * sizeof(*slots));
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         bool holds = atomic_load(&group->holds);
+
         /* If this node has just become the leader of slot 0, wait until the other nodes have reported which slots they
          * lead (announce.c). Without these reports it would count too few slots for them, and transfer slot 0 again. */
         bool is_unreported = !holds && group->reported_leader == 0;
@@ -245,11 +260,15 @@ void balance_second(struct node *node)
             return;
         set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
     }
+
     if (!is_uneven(node, &plan, capacity))
         return;
+
+    /* Only the slots that this node leads get candidates, because only a leader can start a transfer. */
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (node->groups[i].role == RAFT_LEADER)
             add_candidates(&node->groups[i], &plan, &slots[i], capacity);
+
     balance_plan(slots, node->groups_count, capacity, MOVES_MAX, &plan);
     for (uint32_t i = 0; i < plan.moves_count; i++)
         hand_over(node, &plan.moves[i]);

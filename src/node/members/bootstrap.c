@@ -48,6 +48,7 @@ void members_first_config(const struct node *node, slot_id slot, struct raft_con
 
 /* ---- taking an identity ---------------------------------------------------------------------- */
 
+/* Sets this node's id. Other threads read it too. */
 static void set_id(struct node *node, node_id id)
 {
     mutex_lock(&node->view_lock);
@@ -64,12 +65,14 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     assert(!cluster_identity_is_none(identity));
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
+
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)
         table_put(batch, table);
+
     FAILPOINT("members.begin");
     enum err err = store_write(node->store, batch, true, why);
     FAILPOINT("members.began");
@@ -78,8 +81,8 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     if (err != OK)
         return err;
 
-    /* A restore needs these rows to read the Raft log of this directory. The first regular flush may be days away, so put
-     * them into a table now, where the loss of the write-ahead log cannot take them. On a full disk, they must wait. */
+    /* A restore needs these rows to read the Raft log of this directory. The first regular flush may be days away,
+     * so flush now: in a table, the rows survive a loss of the write-ahead log. On a full disk, they must wait. */
     err = store_flush(node->store, why);
     return err == ERR_DISK_FULL ? OK : err;
 }
@@ -92,6 +95,7 @@ static void begin(struct node *node, node_id id, const struct cluster_identity *
 {
     assert(members_is_blank(node)); /* a data directory never changes its cluster */
     assert(members_is_live(members_find(table, id)));
+
     struct membership *membership = node->membership;
     struct why why = {0};
     set_id(node, id);
@@ -103,12 +107,15 @@ static void begin(struct node *node, node_id id, const struct cluster_identity *
         membership->first = *first;
         *first = (struct members){0};
     }
+
+    /* The groups were booted without members. They get their first configurations from membership->first. */
     for (uint32_t i = 0; i < node->groups_count && err == OK; i++)
         err = node->boot_again(&node->groups[i], &why);
     if (err != OK) {
         node_fail(node, err, why.text);
         return;
     }
+
     log_info("node", "the data directory belongs to a cluster now", "identity=%s node=%u nodes=%u",
              LOG_QUOTED(cluster_identity_text(identity).text), (unsigned)id, table_count_live(table));
     members_notice(node, "");
@@ -130,6 +137,7 @@ static struct cluster_identity new_identity(const struct node *node)
 
 /* ---- at the start ---------------------------------------------------------------------------- */
 
+/* Reads a cluster identity, and the first member table that is stored with it, under a key of slot 0. */
 static enum err read_identity(struct store *store, enum store_slot_key key, struct cluster_identity *ret,
                               struct members *ret_first, struct why *why)
 {
@@ -153,6 +161,8 @@ enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struc
 enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
+
+    /* A restore leaves the identity of the old cluster in the store. Only its presence matters here. */
     struct members none = {0};
     struct cluster_identity predecessor;
     enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &none, why);
@@ -160,6 +170,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     membership->growth.is_restored = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return err;
+
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
     bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
@@ -167,8 +178,11 @@ enum err bootstrap_boot(struct node *node, struct why *why)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
         return err;
+
+    /* The data directory is blank. With other nodes in 'cluster.members', it stays so until they have connected. */
     if (!is_alone)
         return OK;
+
     table_from_options(node, &membership->first);
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
@@ -185,7 +199,7 @@ static bool is_first(const struct node *node)
     return node->options.members[0].id == node->options.id;
 }
 
-/* The peer must be up. */
+/* Whether the peer has said in its handshake that it is blank. The peer must be up. */
 static bool is_peer_blank(const struct node *node, node_id id)
 {
     return notes_of(node, node_find_peer(node, id))->is_blank;
@@ -212,20 +226,23 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
     return missing;
 }
 
+/* Creates the cluster, with all nodes of 'cluster.members' as its members. */
 static void begin_with_all(struct node *node)
 {
-    /* Each of these could mean a second cluster. */
+    /* If one of these assertions failed, there could be a second cluster. */
     assert(is_first(node));
     assert(node->membership->growth.caller[0] == 0);
     for (uint32_t i = 1; i < node->options.members_count; i++) {
         assert(node_peer_is_up(node, node->options.members[i].id));
         assert(is_peer_blank(node, node->options.members[i].id));
     }
+
     struct cluster_identity identity = new_identity(node);
     struct members first = {0}, table = {0};
     table_from_options(node, &first);
     for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
+
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
     members_copy(&first, &table);
@@ -263,7 +280,9 @@ static void explain(struct node *node, node_id missing, bool has_data)
                        "begins when all nodes of 'cluster.members' are connected",
                        peer->member.name);
     }
+
     members_notice(node, text);
+
     if (node->now_ms - node->membership->started_ms >= LOG_AFTER_MS) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet", "detail=%s",
                   LOG_QUOTED(text));
@@ -275,11 +294,14 @@ void bootstrap_tick(struct node *node)
     struct offer *offer = &node->membership->offer;
     if (!members_is_blank(node))
         return;
+
     if (!cluster_identity_is_none(&offer->identity)) {
         begin(node, offer->id, &offer->identity, &offer->first, &offer->table);
         offer_clear(offer);
         return;
     }
+
+    /* A node that a member has called, or that a peer has refused, may belong to a cluster that still exists. */
     bool has_data = false;
     node_id missing = find_missing(node, &has_data);
     bool was_called = node->membership->growth.caller[0] != 0;
@@ -305,7 +327,8 @@ static bool is_this_node(const struct node *node, const struct members_row *row)
     if (row->incarnation == store_identity(node->store)->incarnation)
         return true;
 
-    /* A member without an incarnation does, unless a peer has refused this node for having a new data directory. */
+    /* A member without an incarnation stands for it too, unless a peer has refused this node for having a new data
+     * directory. */
     return row->incarnation == 0 && node_rejection(node) == OK;
 }
 
@@ -317,6 +340,8 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, NULL);
     if (err != OK)
         return err;
+
+    /* Find this node in the newest of the two tables. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members_row *self =
         members_find_named(table->revision > 0 ? table : &next.first, node->options.name, incarnation);
@@ -324,17 +349,21 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
         members_done(&next.first);
         return ERR_NEW_DIRECTORY;
     }
+
     next.id = self->id;
     const struct members_row *founder = members_find(&next.first, next.id);
     bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
+
     if (table->revision > 0) {
         next.table = *table;
         *table = (struct members){0};
     } else {
         members_copy(&next.first, &next.table);
     }
+
     if (!is_founder) /* a node that joins later gets its Raft configurations from the leaders */
         members_done(&next.first);
+
     offer_clear(offer);
     *offer = next;
     return OK;

@@ -45,8 +45,8 @@ static bool has_active_voter(const struct members *table)
     return false;
 }
 
-/* If the change replaces a member by a new member with the same name, returns the old member. Otherwise returns
- * NULL. */
+/* If the change replaces a member by a new member with the same name (its *namesake*), returns the old member.
+ * Otherwise returns NULL. */
 static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
 {
     if (change->what != NODE_MEMBER_ADD)
@@ -141,6 +141,7 @@ static enum err check_learners(const struct members *table, struct why *why)
     uint32_t learners = 0, capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
     for (uint32_t i = 0; i < table->rows_count; i++)
         learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
+
     if (learners <= capacity)
         return OK;
     return why_set(
@@ -152,11 +153,13 @@ static enum err check_learners(const struct members *table, struct why *why)
 /* Validates the new node and adds its row to the table. Chooses change->id if it is 0. */
 static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
 {
+    /* A name that is a number suggests the id. */
     if (change->id == 0)
         change->id = change_choose_id(table, name_number(change->name));
     enum err err = check_new_member(table, change, why);
     if (err != OK)
         return err;
+
     struct members_row *row = members_insert(table, change->id);
     row->state = MEMBERS_ACTIVE;
     row->learner = change->learner;
@@ -185,6 +188,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
         return why_set(why, ERR_CONFLICT,
                        "this node does not listen for peers: name it in 'cluster.members', and restart it");
     }
+
     enum err err = add_row(next, change, why);
     if (err != OK)
         return err;
@@ -243,6 +247,7 @@ static void inherit_slots(const struct node *node, const struct members_row *old
     struct members_row *row = members_find(next, id);
     assert(members_is_live(row));
     assert(strcmp(row->name, old->name) == 0);
+
     row->state = old->state;
     row->learner = old->learner;
     if (row->zone[0] == 0)
@@ -255,19 +260,25 @@ bool change_update_row(const struct node *node, struct members_row *row)
     const struct peer *peer = node_find_peer(node, row->id);
     if (peer == NULL)
         return false;
+
     bool is_self = row->id == node->options.id;
     bool has_connected = is_self || peer->incarnation != 0;
     if (!has_connected)
         return false;
+
+    /* An incarnation is recorded only once. After that, no other data directory is accepted under this id. */
     struct members_row old = *row;
     if (row->incarnation == 0)
         row->incarnation = is_self ? store_identity(node->store)->incarnation : peer->incarnation;
     row->feature_level = is_self ? node->options.feature_level : peer->feature_level;
+
+    /* An empty text means that the value is unknown, so the row keeps its old one. */
     const char *zone = is_self ? node->options.zone : peer->said_zone;
     if (peer->member.http_address[0] != 0)
         (void)snprintf(row->http_address, sizeof(row->http_address), "%s", peer->member.http_address);
     if (zone[0] != 0)
         (void)snprintf(row->zone, sizeof(row->zone), "%s", zone);
+
     return old.incarnation != row->incarnation || old.feature_level != row->feature_level ||
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
@@ -345,6 +356,7 @@ static enum err finalize(struct members *next, struct why *why)
                        "node first, also those that are down",
                        next->feature_level, oldest == NULL ? 0 : (unsigned)oldest->id, level);
     }
+
     next->feature_level = level;
     return OK;
 }
@@ -382,6 +394,7 @@ static enum err check_returns(const struct node *node, const struct members *nex
         bool returns = successor != NULL && !is_leaving(next, row->id);
         if (!returns)
             continue;
+
         bool may_return = node_peer_is_up(node, row->id) && is_leaving(next, successor->id);
         if (!may_return) {
             return why_set(why, ERR_CONFLICT,
@@ -418,7 +431,8 @@ static bool has_majority_up(const struct node *node, const struct members_place 
     return count_up(node, place) > place->count / 2u;
 }
 
-/* Whether the running operation is still moving the slot, and a majority is up in the place that the slot comes from. */
+/* Whether the running operation is still moving the slot, and a majority is up in the place that the slot comes
+ * from. */
 static bool has_majority_in_old_place(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
@@ -426,12 +440,14 @@ static bool has_majority_in_old_place(const struct node *node, slot_id slot)
     bool is_settled = membership->slots[slot].settled == membership->table.revision;
     if (operation->state != MEMBERS_OPERATION_RUNNING || is_settled)
         return false;
+
     for (uint32_t i = 0; i < operation->moves_count; i++)
         if (operation->moves[i].slot == slot)
             return has_majority_up(node, &operation->moves[i].from);
     return false;
 }
 
+/* Sets the error for a slot that would have no majority up in `place`. `when` is "during" or "after". */
 static enum err refuse_minority(const struct node *node, slot_id slot, const struct members_place *place,
                                 const char *when, struct why *why)
 {
@@ -476,6 +492,7 @@ struct clock_count {
     int up, down;
 };
 
+/* Counts the clocks. A member that is down counts only if it is no learner, and has connected before. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};
@@ -538,6 +555,7 @@ static enum err check_no_other(const struct node *node, const struct node_member
     uint32_t moving = node->groups_count - announce_count_settled(node);
     if (moving == 0)
         return OK;
+
     bool is_cancelled = operation->state == MEMBERS_OPERATION_CANCELLED;
     return why_set(why, ERR_CONFLICT,
                    "an earlier change is in progress (job 'members-%" PRIu64
@@ -563,7 +581,7 @@ static enum err set_replica_count(struct members *next, uint8_t count, struct wh
     return check_learners(next, why);
 }
 
-/* Applies the change to next, but does not plan where the slots go. */
+/* Applies the change to the members in next, but does not plan where the slots go. */
 static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
                             struct why *why)
 {
@@ -634,6 +652,8 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
     if (!starts_operation)
         return OK;
+
+    /* A replacement under the same name has already inherited its slots. */
     if (namesake == NULL)
         place_slots(node, next);
     operation_start(table, next, change, node_time_ms(node));
@@ -645,17 +665,22 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 {
     const struct members *table = &node->membership->table;
     begin_next(node, next);
+
+    /* Bring the rows up to date first, because the checks depend on incarnations and feature levels. */
     (void)update_rows(node, next);
     if (next->feature_level == 0)
         next->feature_level = common_level(next);
+
     enum err err = apply_change(node, change, next, why);
     if (err != OK)
         return err;
+
     if (takes_replicas_away(table, change, next)) {
         err = check_quorums(node, table, next, why);
         if (err != OK)
             return err;
     }
+
     err = check_clocks(node, table, next, why);
     if (err != OK)
         return err;
@@ -684,7 +709,8 @@ bool change_must_wait(const struct node *node)
     return group->role != RAFT_LEADER || replica_is_halted(group) || is_behind(node);
 }
 
-/* Asserts what no change may do to a member. It holds for every `old` that a valid table can have. */
+/* Asserts that `row` may follow `old` as the row of one member. The assertions hold for every `old` that a valid
+ * table can have. */
 static void assert_row_follows(const struct node *node, const struct members_row *old, const struct members_row *row)
 {
     assert(row != NULL); /* its id must stay taken */
@@ -705,8 +731,10 @@ static void assert_follows(const struct node *node, const struct members *next)
     const struct members *table = &node->membership->table;
     assert(next->revision == table->revision + 1);
     assert(next->feature_level >= table->feature_level);
+
     for (uint32_t i = 0; i < table->rows_count; i++)
         assert_row_follows(node, &table->rows[i], members_find(next, table->rows[i].id));
+
     for (slot_id slot = 0; slot < MIN(table->places_count, next->places_count); slot++) {
         const struct members_place *place = &next->places[slot];
         for (uint8_t i = 0; i < place->count; i++)
@@ -719,12 +747,14 @@ static enum err propose_table(struct node *node, const struct members *next, str
 {
     assert(!is_behind(node)); /* one table at a time */
     assert_follows(node, next);
+
     struct buf buf = BUF_INIT;
     members_encode(&buf, next);
     struct command command = {.kind = COMMAND_MEMBERS,
                               .members = {.expected_revision = next->revision - 1, .table = buf_bytes(&buf)}};
     enum err err = route_propose_own(&node->groups[0], &command, ret_pos);
     buf_done(&buf);
+
     if (err == OK)
         node->membership->proposed = *ret_pos;
     return err;
@@ -750,12 +780,14 @@ static void carry_out(struct group *group, struct node_call *call, const struct 
         waiter_finish(node, call, OK, NULL);
         return;
     }
+
     struct raft_pos pos;
     enum err err = propose_table(node, next, &pos);
     if (err != OK) {
         waiter_finish(node, call, err, NULL);
         return;
     }
+
     log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change->what,
              (unsigned)change->id, (unsigned)change->replaces);
     call->priv.index = pos.index;
@@ -773,15 +805,19 @@ void member_change(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_BAD_PARAMETER, NULL);
         return;
     }
+
     if (replica_is_halted(group)) {
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
+
+    /* The next table must be built on the newest one. */
     table_refresh(node);
     if (is_behind(node)) {
         route_postpone(group, call, ERR_CONFIG_PENDING, "the leader is still applying its log: retry in a moment");
         return;
     }
+
     struct members next = {0};
     struct why why = {0};
     enum err err = change_make_table(node, &change, &next, &why);
@@ -790,6 +826,7 @@ void member_change(struct group *group, struct node_call *call)
         waiter_finish(node, call, err, why.text);
         return;
     }
+
     /* A new node is probed first. Its answer brings the call here again. */
     bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
     if (!awaits_probe)
@@ -811,6 +848,7 @@ void member_placement(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (route_to_leader(group, call))
         return;
+
     table_refresh(node);
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
@@ -831,6 +869,7 @@ void change_make_return(const struct node *node, const struct members_row *row, 
     const struct members_row *successor = table_find_successor(table, row);
     assert(successor != NULL);
     assert(node_peer_is_up(node, row->id));
+
     begin_next(node, next);
     inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
@@ -845,8 +884,11 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     enum err err = OK;
     if (!members_is_live(members_find(table, node->options.id)))
         return why_set(why, ERR_CONFLICT, "the member table does not have this node as a member");
+
     begin_next(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
+
+    /* Add a row for each chosen node. `change` keeps the last one, which the operation then names. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
@@ -856,6 +898,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
             err = add_row(&next, &change, why);
         }
     }
+
     if (err == OK) {
         (void)placement_plan(&next, node->groups_count);
         operation_start(table, &next, &change, node_time_ms(node));
@@ -871,6 +914,7 @@ static bool end_changes(const struct node *node, struct members *next)
 {
     if (announce_count_settled(node) < node->groups_count)
         return false;
+
     bool has_changed = operation_end(next, node_time_ms(node));
     for (uint32_t i = 0; i < next->rows_count; i++) {
         struct members_row *row = &next->rows[i];
@@ -891,8 +935,8 @@ static bool have_all_connected(const struct members *table)
     return true;
 }
 
-/* Turns a copy of the initial table into revision 1. Returns whether to propose it, which is so when all initial members
- * have connected: the table then records their incarnations. */
+/* Turns a copy of the initial table into revision 1. Returns whether to propose it, which is so when all initial
+ * members have connected: the table then records their incarnations. */
 static bool make_first_revision(const struct node *node, struct members *next)
 {
     if (members_is_single(node))
@@ -903,7 +947,8 @@ static bool make_first_revision(const struct node *node, struct members *next)
     return have_all_connected(next);
 }
 
-/* Records in next what has happened since the current table was made. Returns whether next changed. */
+/* Records in next what has happened since the current table was made: news from the members, and the end of
+ * operations. Returns whether next changed. */
 static bool record_news(const struct node *node, struct members *next)
 {
     bool has_changed = update_rows(node, next);
@@ -918,6 +963,7 @@ void change_second(struct node *node)
 {
     if (change_must_wait(node))
         return;
+
     struct members next = {0};
     begin_next(node, &next);
     bool is_initial = node->membership->table.revision == 0;

@@ -3,9 +3,9 @@
  * real cluster. Once a second, the single node *probes* each listed node: it connects only to ask who is there. If all
  * are blank and list this node too, it adds them in one step, as 'lethectl node add' would.
  *
- * A restored node does not wait for all of them: some may be broken, and the operator has chosen its data. It adds those
- * that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes while
- * slots lack copies because listed nodes are not added.
+ * A restored node does not wait for all of them: some may be broken, and the operator has chosen its data. It adds
+ * those that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes
+ * while slots lack copies because listed nodes are not added.
  *
  * A node that believes it is alone may have an old or empty data directory, while its real cluster runs elsewhere.
  * So after a start it serves nothing until it has probed the listed nodes, and unknown members have had time to
@@ -57,6 +57,7 @@ static uint32_t next_missing(const struct node *node, uint32_t at)
     return at;
 }
 
+/* Whether this node is the only member of a cluster. */
 static bool is_alone(const struct node *node)
 {
     return table_count_live(&node->membership->table) == 1 && !members_is_blank(node);
@@ -70,6 +71,7 @@ uint32_t grow_count_missing(const struct node *node)
     return ret;
 }
 
+/* Records and logs why a listed node cannot be added. The alarm missing_nodes shows the text. */
 static void note(struct node *node, const char *text)
 {
     struct growth *growth = &node->membership->growth;
@@ -78,6 +80,7 @@ static void note(struct node *node, const char *text)
               LOG_QUOTED(text));
 }
 
+/* Adds all nodes that can be added with one change of the table. This node is the only member, so it leads slot 0. */
 static void add_together(struct node *node)
 {
     assert(is_alone(node));
@@ -85,6 +88,7 @@ static void add_together(struct node *node)
     struct why why = {0};
     if (change_must_wait(node))
         return; /* retried in a second */
+
     enum err err = change_add_configured(node, node->membership->growth.is_addable, &why);
     if (err != OK) {
         note(node, why.text[0] != 0 ? why.text : err_sentence(err));
@@ -111,12 +115,14 @@ static void add_one(struct node *node, const struct node_member *member)
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     memcpy(change.name, member->name, sizeof(change.name));
     memcpy(change.address, member->address, sizeof(change.address));
+
     struct node_call *call = alloc(sizeof(*call));
     *call = (struct node_call){.kind = NODE_CALL_MEMBER,
                                .command = node_member_encode(&change),
                                .deadline_ms = node->now_ms + ADD_MS,
                                .on_done = on_added,
                                .arg = node};
+
     node->membership->growth.is_adding = true;
     if (node_submit(node, call, NULL) != OK) { /* this node is stopping, or serves nothing */
         node->membership->growth.is_adding = false;
@@ -130,17 +136,20 @@ static void add_found(struct node *node)
     const struct growth *growth = &node->membership->growth;
     assert(growth->relative.id == 0); /* this data directory might be an old one */
     assert(!node->membership->restored.is_replaced);
+
     uint32_t at = next_missing(node, 0);
     while (at < node->options.members_count && !growth->is_addable[at])
         at = next_missing(node, at + 1);
     if (at == node->options.members_count)
         return;
+
     if (is_alone(node))
         add_together(node);
     else if (growth->is_restored && !growth->is_adding)
         add_one(node, &node->options.members[at]);
 }
 
+/* Starts the probe of the listed node with index `at`. grow_found gets the answer. */
 static void ask(struct node *node, uint32_t at)
 {
     assert(at < node->options.members_count);
@@ -164,6 +173,7 @@ static void follow_alarm(struct node *node)
         members_notice(node, text != NULL ? text : "");
 }
 
+/* Clears the alarm other_cluster, so that the node accepts writes again. */
 static void end_dispute(struct node *node)
 {
     node->membership->growth.stranger[0] = 0;
@@ -172,6 +182,7 @@ static void end_dispute(struct node *node)
     follow_alarm(node);
 }
 
+/* Makes the node refuse writes, and logs why. The alarm other_cluster must be raised. */
 static void refuse_writes(struct node *node)
 {
     follow_alarm(node);
@@ -179,7 +190,8 @@ static void refuse_writes(struct node *node)
               LOG_QUOTED(node->notice));
 }
 
-/* Notes a node with data of this cluster, if the member table lacks it. A probe counts for more than a call. */
+/* Notes a node with data of this cluster, if the member table lacks it. A call does not replace what a probe has
+ * found. */
 static void note_relative(struct node *node, node_id id, bool is_probed)
 {
     struct growth *growth = &node->membership->growth;
@@ -199,18 +211,23 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     struct growth *growth = &node->membership->growth;
     if (!is_alone(node))
         return;
+
     bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id;
     if (cluster_identity_is_same(theirs, own) && !is_copy) {
         note_relative(node, id, is_probed);
         return;
     }
+
+    /* This cluster is a later relative of the other one: a restore has made it. restored.c decides that case. */
     if (cluster_identity_is_later(own, theirs))
         return;
+
     if (is_probed)
         (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
     growth->disputed_ms = node->now_ms;
     if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
+
     struct buf text = BUF_INIT;
     if (is_copy) {
         buf_printf(&text,
@@ -223,6 +240,8 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
                    "its data directory aside, and start it with the right one or with none",
                    name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
     }
+
+    /* Only what a probe has found outlasts a restart. grow_tick ends the alarm of a call. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     else
@@ -237,11 +256,14 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     ASSERT_THREAD(&node->loop);
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
+
+    /* An unknown caller may be a member of a cluster whose listed nodes have all lost their disks. */
     bool is_young = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     if ((members_is_blank(node) || is_young) && !table_knows_name(&membership->table, name)) {
         (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
         growth->caller_identity = *identity;
     }
+
     dispute(node, from, name, identity, false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_called_by_relative(node, name);
@@ -273,24 +295,31 @@ static bool check_probed(struct node *node, const struct node_member *member, co
 {
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
+
+    /* A restore has made one of the two clusters from the other. */
     if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
         restored_found_relative(node, member, &found->identity, found->standing);
         (void)snprintf(node->membership->growth.obstacle, NODE_NOTICE_MAX_BYTES,
                        "a restore has put node %s into another cluster", member->name);
         return false;
     }
+
+    /* The listed node is not blank. */
     bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
     if (is_listed_node && !cluster_identity_is_none(&found->identity)) {
         note(node, why.text);
         dispute(node, found->node, member->name, &found->identity, true);
         return false;
     }
+
     if (err == OK && strcmp(node->membership->growth.stranger, member->name) == 0)
         end_dispute(node);
+
     if (err == OK && !found->accepts) {
         err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
                       node->options.name);
     }
+
     if (err != OK)
         note(node, why.text);
     return err == OK;
@@ -301,19 +330,26 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
     struct growth *growth = &node->membership->growth;
     if (growth->number == 0 || growth->number != number)
         return false;
+
     growth->number = 0;
     growth->is_addable[growth->at] = check_probed(node, &node->options.members[growth->at], found);
     growth->is_ready &= growth->is_addable[growth->at];
+
+    /* Probe the next listed node. Only a complete round can add nodes. */
     uint32_t next = next_missing(node, growth->at + 1);
     if (next < node->options.members_count) {
         ask(node, next);
         return true;
     }
+
     growth->has_asked = true;
+
+    /* Add no node if this data directory may be an old one, or if this node has stopped. */
     if (growth->relative.id != 0 || node->membership->restored.is_replaced || node->is_failed)
         return true;
     if (node->membership->restored.is_unused && !growth->may_serve)
         return true; /* a node that joins would let this one stop the old cluster, which may still call */
+
     if (growth->is_ready && is_alone(node))
         end_dispute(node);
     bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
@@ -353,14 +389,17 @@ static bool check_relative(struct node *node)
     struct relative *relative = &node->membership->growth.relative;
     char text[NODE_NOTICE_MAX_BYTES];
     table_refresh(node);
+
     bool is_member = members_find(&node->membership->table, relative->id) != NULL;
     bool has_stopped_calling = !relative->is_probed && node->now_ms - relative->met_ms >= CALL_MS;
     if (is_member || has_stopped_calling || !is_alone(node)) {
         *relative = (struct relative){0};
         return false;
     }
+
     if (node->groups[0].applied < node->groups[0].last_at_start)
         return false;
+
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "
                    "is from a time before that",
@@ -389,20 +428,29 @@ static bool is_accepted(const struct node *node)
 void grow_tick(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
+
+    /* An alarm that only a call has raised ends when the calls stop. alarm_end keeps the alarm of a probe. */
     if (node->now_ms - growth->disputed_ms >= CALL_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     follow_alarm(node);
+
     bool has_grown = !is_alone(node) && !began_with_others(node);
     if (atomic_load(&node->is_disputed) && (has_grown || node->options.listen[0] == 0))
         end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
+
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_caller(node);
+
     growth->is_outdated = growth->relative.id != 0 && check_relative(node);
+
+    /* The wait after startup ends when the listed nodes were probed and unknown members have had time to call, or as
+     * soon as all other members have accepted this node. */
     if (!growth->may_serve) {
         bool has_asked = growth->has_asked || !ask_all(node);
         bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
         growth->may_serve = (has_asked && has_listened) || is_accepted(node);
     }
+
     rejection_update(node);
 }
 
@@ -412,11 +460,13 @@ static void end_restore(struct node *node)
     struct growth *growth = &node->membership->growth;
     if (!growth->is_restored || is_alone(node) || grow_count_missing(node) > 0)
         return;
+
     growth->is_restored = false;
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
     disk_want_sync(node);
 }
 
+/* Holds the alarm missing_nodes while slots lack copies because listed nodes are not added. */
 static void report_missing(struct node *node)
 {
     const char *obstacle = node->membership->growth.obstacle;
@@ -426,6 +476,7 @@ static void report_missing(struct node *node)
         alarm_end(node, NODE_ALARM_MISSING_NODES);
         return;
     }
+
     struct buf names = BUF_INIT;
     for (uint32_t at = next_missing(node, 0); at < node->options.members_count; at = next_missing(node, at + 1))
         buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", node->options.members[at].name);
@@ -439,6 +490,9 @@ void grow_second(struct node *node)
 {
     end_restore(node);
     report_missing(node);
+
+    /* A single node postpones its probes until it could add the nodes. A node that has stopped for a relative probes
+     * anyway, to learn whether that relative still runs. */
     bool must_wait = is_alone(node) && change_must_wait(node) && !node->membership->restored.is_replaced;
     if (!must_wait && !node->membership->has_old_directory)
         (void)ask_all(node);

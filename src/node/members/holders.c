@@ -7,6 +7,7 @@
 #include "node/members/state.h"
 #include "wire/config.h"
 
+/* Returns the nodes to which the table assigns the slot, or an empty set if the table does not have the slot. */
 static struct members_place place_of(const struct node *node, slot_id slot)
 {
     const struct members *table = &node->membership->table;
@@ -96,7 +97,9 @@ void members_config_changed(struct group *group)
     bool is_member = wire_ids_have(config->voters, config->voters_count, self) ||
                      wire_ids_have(config->voters_old, config->voters_old_count, self) ||
                      wire_ids_have(config->learners, config->learners_count, self);
+
     group->place = place_of(node, group->slot);
+
     /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
      * new configuration. */
     bool holds = is_member && is_wanted(group) && !replica_is_removed(group);
@@ -104,6 +107,8 @@ void members_config_changed(struct group *group)
         atomic_store(&group->holds, holds);
         group_touch(group);
     }
+
+    /* Reads that wait for this replica must be answered by another node. */
     if (!holds && group->role != RAFT_LEADER)
         read_leave(group);
 }
@@ -120,6 +125,7 @@ static bool new_learner_is_ready(const struct group *group, const struct raft_st
     bool is_learner = row != NULL && row->learner;
     if (!is_adding || !is_learner)
         return true;
+
     const struct raft_progress_status *peer = group_find_progress(status, row->id);
     return peer != NULL && peer_is_complete(group, status, peer);
 }
@@ -138,6 +144,7 @@ bool table_is_settled(const struct group *group)
     bool is_changing = status.config_pending || config->voters_old_count > 0;
     if (is_changing || !new_learner_is_ready(group, &status))
         return false;
+
     struct members_place place = place_of(node, group->slot);
     node_id learners[RAFT_MEMBERS_MAX];
     uint8_t learners_count = table_learners(node, learners);

@@ -45,6 +45,7 @@ static enum err table_load(struct store *store, enum store_slot_key key, struct 
         (void)why_set(why, err, "cannot read it: %s", err_sentence(err));
     else if (bytes.len > 0)
         err = decode_stored(bytes, ret, why);
+
     store_value_done(&value);
     if (err != OK)
         why_wrap(why, "the member table");
@@ -58,11 +59,13 @@ static enum err load_newest(struct store *store, struct members *table, struct w
     enum err err = table_load(store, STORE_SLOT_KNOWN_MEMBERS, &copy, why);
     if (err == OK)
         err = table_load(store, STORE_SLOT_MEMBERS, &replicated, why);
+
     const struct members *newest = replicated.revision > copy.revision ? &replicated : &copy;
     if (err == OK && newest->revision > 0) {
         members_done(table);
         members_copy(newest, table);
     }
+
     members_done(&replicated);
     members_done(&copy);
     return err;
@@ -94,6 +97,8 @@ void table_from_options(const struct node *node, struct members *ret)
         memcpy(row->name, member->name, sizeof(row->name));
         copy_text(row->address, sizeof(row->address), member->address);
         copy_text(row->http_address, sizeof(row->http_address), member->http_address);
+
+        /* The node's own options know more about it than its item in 'cluster.members'. */
         if (strcmp(member->name, options->name) == 0) {
             copy_text(row->zone, sizeof(row->zone), options->zone);
             copy_text(row->http_address, sizeof(row->http_address), options->http_address);
@@ -107,6 +112,7 @@ static void table_of_one(const struct node *node, struct members *ret)
     struct members all = {0};
     table_from_options(node, &all);
     *ret = (struct members){.replica_count = all.replica_count};
+
     struct members_row *row = members_insert(ret, node->options.id);
     *row = *members_find_named(&all, node->options.name, 0);
     row->id = node->options.id;
@@ -195,12 +201,14 @@ static void describe_peer(const struct node *node, const struct members_row *row
     peer->member.id = row->id;
     memcpy(peer->member.name, row->name, NAME_SIZE);
     copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
+
     /* Prefer the HTTP address that the peer reported itself: the table's may predate the peer's last restart. */
     bool is_self_reported = peer->incarnation != 0;
     if (row->id == node->options.id)
         copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
     else if (!is_self_reported && row->http_address[0] != 0)
         copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, row->http_address);
+
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
     peer->state = row->state;
     peer->learner = row->learner;
@@ -208,6 +216,7 @@ static void describe_peer(const struct node *node, const struct members_row *row
     peer->slots = count_slots(table, row);
 }
 
+/* Warns if the table's number of replicas differs from the option. Warns only once for each number in the table. */
 static void warn_of_replica_count(const struct node *node)
 {
     unsigned count = node->membership->table.replica_count;
@@ -220,12 +229,13 @@ static void warn_of_replica_count(const struct node *node)
     }
 }
 
-/* Shows the peers, and what other threads need of the table, to these threads. */
+/* Publishes the peers, and what other threads need of the table. These threads read them under view_lock. */
 static void publish(struct node *node, const struct peer *peers, uint32_t count)
 {
     static_assert((int)NODE_REMOVED_MAX == (int)MEMBERS_ROWS_MAX, "all rows fit");
     const struct membership *membership = node->membership;
     const struct members *table = &membership->table;
+
     mutex_lock(&node->view_lock);
     memcpy(node->peers, peers, count * sizeof(*peers));
     node->peers_count = count;
@@ -233,6 +243,7 @@ static void publish(struct node *node, const struct peer *peers, uint32_t count)
     for (uint32_t i = 0; i < table->rows_count; i++)
         if (!members_is_live(&table->rows[i]))
             node->removed[node->removed_count++] = table->rows[i].id;
+
     node->published_revision = table->revision;
     if (!members_is_blank(node)) {
         (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
@@ -250,30 +261,37 @@ void table_update_peers(struct node *node)
     static_assert((int)NODE_MEMBERS_MAX == (int)MEMBERS_LIVE_MAX, "each member of a valid table has a peer");
     struct membership *membership = node->membership;
     const struct members *table = &membership->table;
+
     struct peer *peers = alloc_array(NODE_MEMBERS_MAX, sizeof(*peers));
     struct peer_notes notes[NODE_MEMBERS_MAX] = {0};
     uint32_t count = 0;
+
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         if (!members_is_live(row))
             continue;
         assert(count < NODE_MEMBERS_MAX);
+
+        /* A known peer keeps its state. Its name must match too, because the ids of a blank node are provisional. */
         const struct peer *old = node_find_peer(node, row->id);
-        if (old != NULL && strcmp(old->member.name, row->name) == 0) { /* the ids of a blank node are provisional */
+        if (old != NULL && strcmp(old->member.name, row->name) == 0) {
             peers[count] = *old;
             notes[count] = *notes_of(node, old);
         }
+
         notes[count].needs_table = true;
         notes[count].rejects_directory &= members_is_blank(node);
         describe_peer(node, row, &peers[count]);
         count++;
     }
+
     memcpy(membership->notes, notes, sizeof(notes));
     warn_of_replica_count(node);
     publish(node, peers, count);
     free(peers);
 }
 
+/* Adapts the peers, the connections and the groups to a new current table. */
 static void follow_table(struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -281,10 +299,12 @@ static void follow_table(struct node *node)
     table_update_peers(node);
     rejection_update(node);
     node->world.set_members(node->world.arg, table);
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
         group_touch(&node->groups[i]);
     }
+
     if (self != NULL && self->state == MEMBERS_REMOVED)
         rejection_set_removed(node, "the member table says so");
     node->view_due = true;
@@ -310,6 +330,7 @@ static void rename_self(const struct node *node, struct members *table)
         copy_text(self->name, sizeof(self->name), node->options.name);
 }
 
+/* Refuses a table in which this node's id has another name than the configured one. */
 static enum err check_name(const struct node *node, const struct members *table, struct why *why)
 {
     const struct members_row *self = members_find(table, node->options.id);
@@ -351,6 +372,7 @@ void table_adopt(struct node *node, struct members *table)
         members_done(table);
         return;
     }
+
     const char *flaw = find_flaw(node, table);
     if (flaw != NULL) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node", "ignoring an invalid member table",
@@ -358,11 +380,14 @@ void table_adopt(struct node *node, struct members *table)
         members_done(table);
         return;
     }
+
     if (check_level(node, table, &why) != OK) {
         members_done(table);
         node_fail(node, ERR_WRONG_FORMAT, why.text);
         return;
     }
+
+    /* The node stores its own copy, because it may have no replica of slot 0. */
     log_info("node", "member table changed", "revision=%" PRIu64, table->revision);
     table_put(disk_batch(node), table);
     disk_want_sync(node);
@@ -393,8 +418,10 @@ void table_refresh(struct node *node)
 {
     if (!may_have_changed(node))
         return;
+
     node->membership->has_read_table = true;
     node->membership->table_read_index = node->groups[0].applied;
+
     struct members table = {0};
     struct why why = {0};
     enum err err = table_load(node->store, STORE_SLOT_MEMBERS, &table, &why);
@@ -420,23 +447,29 @@ void table_tick(struct node *node)
 enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
+
+    /* Start with revision 0. A stored table replaces it. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
         members_copy(&node->membership->first, table);
     else
         table_of_one(node, table);
+
     enum err err = load_newest(node->store, table, why);
     if (err != OK)
         return err;
+
     const char *flaw = table->revision > 0 ? find_flaw(node, table) : NULL;
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
+
     /* Do not rename this node if 'cluster.members' still lists the stored name. The data directory then belongs to
      * that node, or is a copy of it, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);
+
     err = check_name(node, table, why);
     return err == OK ? check_level(node, table, why) : err;
 }

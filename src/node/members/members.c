@@ -11,6 +11,8 @@ enum err members_boot(struct node *node, struct why *why)
     struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
+
+    /* The identity comes first, because the table depends on whether this node is blank. */
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
         err = table_boot(node, why);
@@ -23,15 +25,18 @@ void members_start(struct node *node)
 {
     node->membership->started_ms = node->now_ms;
     node->membership->growth.was_blank = members_is_blank(node);
+
     table_update_peers(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
+
     /* Skip the wait after startup (grow.c) if this node does not listen for peers, or if every slot needs other
      * voters. In the second case the node cannot serve apart from its cluster. */
     bool can_serve_alone = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
     node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
+
     rejection_update(node);
     restored_start(node);
     replace_raise_alarm(node);
@@ -42,6 +47,7 @@ void members_free(struct node *node)
     struct membership *membership = node->membership;
     if (membership == NULL)
         return;
+
     announce_free(membership);
     offer_clear(&membership->offer);
     members_done(&membership->first);
@@ -58,6 +64,8 @@ void members_tick(struct node *node)
     restored_tick(node);
 }
 
+/* Records for the metrics since when an operation has been stuck: slots are moving, but the number of settled ones
+ * has not changed. Only the leader of slot 0 knows that number. */
 static void watch_operation(struct node *node)
 {
     struct membership *membership = node->membership;
@@ -65,6 +73,7 @@ static void watch_operation(struct node *node)
     bool is_moving = settled < node->groups_count && members_may_move(&membership->table);
     bool is_stuck = is_moving && settled == membership->settled;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
+
     owed_set(&membership->operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
     membership->settled = settled;
 }
@@ -77,6 +86,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         const struct slot_membership *slot = &membership->slots[i];
         if (slot->settled != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
+
+        /* A replica that awaits its removal and gets no updates keeps messages that were deleted meanwhile. */
         if (slot->stale.blocked_by != NULL)
             overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
                           slot->stale.blocked_by);

@@ -47,10 +47,13 @@ static void keep_earlier(const struct members *from, struct members *next)
     assert(next->earlier_count <= MEMBERS_EARLIER_MAX);
     if (from->operation.state == MEMBERS_OPERATION_NONE)
         return;
+
+    /* If the list is full, drop the oldest. */
     if (next->earlier_count == MEMBERS_EARLIER_MAX) {
         next->earlier_count--;
         memmove(&next->earlier[0], &next->earlier[1], next->earlier_count * sizeof(next->earlier[0]));
     }
+
     struct members_operation *kept = &next->earlier[next->earlier_count++];
     *kept = from->operation;
     kept->rows = NULL;
@@ -63,20 +66,24 @@ void operation_start(const struct members *from, struct members *next, const str
 {
     assert(next->revision == from->revision + 1); /* it names the operation */
     assert(change->what != NODE_MEMBER_CANCEL);
+
     keep_earlier(from, next);
     members_operation_clear(&next->operation);
+
     next->operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
                                                  .what = (uint8_t)change->what,
                                                  .revision = next->revision,
                                                  .node = change->id,
                                                  .replaced = change->replaces,
                                                  .started_ms = wall_ms};
+
     if (from->replica_count != next->replica_count)
         next->operation.replica_count = from->replica_count;
     record_rows(from, next);
     record_moves(from, next);
 }
 
+/* Frees the old values that the operation has recorded for a cancel. */
 static void forget_changes(struct members_operation *operation)
 {
     assert(operation->state != MEMBERS_OPERATION_RUNNING); /* a cancel would need them */
@@ -87,6 +94,7 @@ static void forget_changes(struct members_operation *operation)
     operation->rows_count = operation->moves_count = 0;
 }
 
+/* Marks the operation as done. Returns false if it was not running. */
 static bool end_one(struct members_operation *operation, uint64_t wall_ms)
 {
     if (operation->state != MEMBERS_OPERATION_RUNNING)
@@ -137,6 +145,7 @@ const struct members_operation *operation_find_earlier(const struct members *tab
     return NULL;
 }
 
+/* Checks that `operation` is the one with this revision, and that it is still running. */
 static enum err check_running(const struct members_operation *operation, uint64_t revision, struct why *why)
 {
     if (operation->state == MEMBERS_OPERATION_NONE || operation->revision != revision) {
@@ -181,6 +190,7 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
     enum err err = check_running(operation, revision, why);
     if (err != OK)
         return err;
+
     restore_rows(next);
     if (operation->replica_count != 0)
         next->replica_count = operation->replica_count;
@@ -189,6 +199,8 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
         assert(moved->slot < next->places_count); /* members_decode has checked it */
         next->places[moved->slot] = moved->from;
     }
+
+    /* No slot may return to a node that is leaving or removed. */
     for (uint32_t i = 0; i < next->places_count; i++) {
         for (uint8_t k = 0; k < next->places[i].count; k++) {
             if (!may_hold(next, next->places[i].ids[k])) {
@@ -199,6 +211,7 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
             }
         }
     }
+
     operation->state = MEMBERS_OPERATION_CANCELLED;
     operation->ended_ms = wall_ms;
     forget_changes(operation);

@@ -47,6 +47,7 @@ static unsigned handicap_of(const struct holder *holder)
     return 2u * holder->is_down + holder->is_draining;
 }
 
+/* Adds the members in this state to the holders, except for learners. */
 static void add_holders(struct planner *planner, uint8_t state)
 {
     for (uint32_t i = 0; i < planner->table->rows_count; i++) {
@@ -68,6 +69,7 @@ static struct holder *find_holder(struct planner *planner, node_id id)
     return NULL;
 }
 
+/* Removes the node from the slot's place, and lowers its load if it is a holder. */
 static void take(struct planner *planner, struct members_place *place, node_id id)
 {
     assert(members_has(place, id));
@@ -76,6 +78,7 @@ static void take(struct planner *planner, struct members_place *place, node_id i
         if (place->ids[i] != id)
             place->ids[kept++] = place->ids[i];
     place->count = kept;
+
     struct holder *holder = find_holder(planner, id);
     if (holder != NULL) {
         assert(holder->load > 0);
@@ -83,6 +86,7 @@ static void take(struct planner *planner, struct members_place *place, node_id i
     }
 }
 
+/* Inserts the id, and keeps the ids in ascending order. */
 static void insert(struct members_place *place, node_id id)
 {
     assert(place->count < RAFT_MEMBERS_MAX);
@@ -92,13 +96,14 @@ static void insert(struct members_place *place, node_id id)
     place->ids[at] = id;
 }
 
+/* Adds a holder to the slot's place, and raises its load. */
 static void give(struct planner *planner, struct members_place *place, node_id id)
 {
     insert(place, id);
     find_holder(planner, id)->load++;
 }
 
-/* Counts the slot's replicas in a zone, without the node `except`. */
+/* Counts the slot's replicas in a zone, without the node `except`. Returns 0 for the zone "", which stands for none. */
 static uint32_t count_zone(struct planner *planner, const struct members_place *place, const char *zone, node_id except)
 {
     uint32_t ret = 0;
@@ -116,6 +121,7 @@ struct burden {
     uint32_t load;
 };
 
+/* Returns the holder's burden for this slot. The replica on the node `except` does not count for its zone. */
 static struct burden burden_of(struct planner *planner, const struct members_place *place, const struct holder *holder,
                                node_id except)
 {
@@ -133,7 +139,8 @@ static bool is_lighter(struct burden a, struct burden b)
     return a.load < b.load;
 }
 
-/* Finds the node to add: the one with the lightest burden. NULL: all nodes hold the slot. */
+/* Finds the node to add: the one with the lightest burden. `except` is the node that it would replace, or 0. Returns
+ * NULL if all nodes hold the slot. */
 static struct holder *find_best(struct planner *planner, const struct members_place *place, node_id except)
 {
     struct holder *best = NULL;
@@ -185,12 +192,14 @@ static void spread_zones(struct planner *planner, struct members_place *place)
         bool shares_zone = count_zone(planner, place, worst->zone, worst->id) > 0;
         if (!shares_zone)
             return;
+
         struct holder *best = find_best(planner, place, worst->id);
         if (best == NULL || handicap_of(best) > 0)
             return;
         bool is_zone_free = count_zone(planner, place, best->zone, worst->id) == 0;
         if (!is_zone_free)
             return;
+
         take(planner, place, worst->id);
         give(planner, place, best->id);
     }
@@ -208,6 +217,7 @@ static struct members_place *find_move(struct planner *planner, const struct hol
     return NULL;
 }
 
+/* Moves one slot from one node to the other. Returns false if no slot can move. */
 static bool move_one(struct planner *planner, const struct holder *from, const struct holder *to)
 {
     struct members_place *place = find_move(planner, from, to);
@@ -226,6 +236,7 @@ static bool move_by_chain(struct planner *planner, uint32_t first)
     bool is_seen[MEMBERS_LIVE_MAX] = {false};
     queue[count++] = first;
     is_seen[first] = true;
+
     for (uint32_t at = 0; at < count && last == first; at++) {
         for (uint32_t k = 0; k < planner->holders_count && last == first; k++) {
             const struct holder *to = &planner->holders[k];
@@ -237,6 +248,7 @@ static bool move_by_chain(struct planner *planner, uint32_t first)
             last = to->load + 2 <= planner->holders[first].load ? k : first;
         }
     }
+
     bool did = last != first;
     /* Start at the end of the chain, so that a node does not pass on the slot that it has just received. */
     for (uint32_t k = last; did && k != first; k = parent[k])
@@ -257,12 +269,16 @@ static bool move_to_emptiest(struct planner *planner)
         if (to == NULL || holder->load < to->load)
             to = holder;
     }
+
     if (from == NULL || from->load < to->load + 2)
         return false;
+
     uint32_t most = from->load;
     if (move_one(planner, from, to))
         return true;
-    for (uint32_t i = 0; i < planner->holders_count; i++) /* from any node with the most slots */
+
+    /* Zones forbid the direct move. Try a chain from each node with the most slots. */
+    for (uint32_t i = 0; i < planner->holders_count; i++)
         if (planner->holders[i].load == most && handicap_of(&planner->holders[i]) == 0 && move_by_chain(planner, i))
             return true;
     return false;
@@ -309,13 +325,17 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     if (planner.holders_count == 0)
         return false;
     planner.want = MIN(planner.holders_count, table->replica_count);
+
     if (table->places_count != slots) {
         free(table->places);
         table->places = alloc_zero((slots + 1) * sizeof(*table->places));
         table->places_count = slots;
     }
+
     for (uint32_t i = 0; i < slots; i++)
         keep(&planner, &table->places[i]);
+
+    /* Steps 2 and 3. Surplus replicas, as after a lower replica_count, are removed here too. */
     for (uint32_t i = 0; i < slots; i++) {
         struct members_place *place = &table->places[i];
         spread_zones(&planner, place);
@@ -324,9 +344,11 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
         while (place->count < planner.want)
             give(&planner, place, find_best(&planner, place, 0)->id);
     }
+
     /* Each step evens out two nodes, so there are at most as many steps as replicas. */
     for (uint32_t i = 0; i < slots * planner.want && move_to_emptiest(&planner); i++) {
     }
+
     for (uint32_t i = 0; i < slots; i++)
         assert_placed(&planner, &table->places[i]);
     return true;

@@ -56,6 +56,7 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret)
 
 /* ---- placements: from the tables of members -------------------------------------------------------- */
 
+/* Counts the slots that the table assigns to the node. */
 static uint32_t slots_of(const struct members *table, node_id id)
 {
     uint32_t ret = 0;
@@ -71,6 +72,7 @@ static const struct members_place *place_of(const struct members *table, uint32_
     return slot < table->places_count ? &table->places[slot] : &nowhere;
 }
 
+/* Lists the members that are not removed, each with its number of slots before and after the change. */
 static void add_nodes(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->rows_count; i++) {
@@ -89,6 +91,7 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
     }
 }
 
+/* Lists the slots whose nodes differ between the two tables. */
 static void add_moves(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->places_count; i++) {
@@ -102,6 +105,7 @@ static void add_moves(struct node_placement *ret, const struct members *from, co
     }
 }
 
+/* Returns the lowest number of replicas that any slot has on nodes that are up. */
 static uint8_t count_fewest_up(const struct members *table, const struct placement_down *down)
 {
     uint8_t ret = table->replica_count;
@@ -128,6 +132,7 @@ static struct node_operation operation_of(const struct members_operation *operat
                                    .moves_settled = moves_settled};
 }
 
+/* Builds the placement that placement_encode sends. The caller frees it. */
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
                                            const struct placement_progress *now)
 {
@@ -139,12 +144,15 @@ static struct node_placement *placement_of(const struct members *from, const str
     ret->slots = now->slots;
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
+
     bool is_plan = from != to || to->revision == 0; /* no move has started yet */
     ret->settled = is_plan ? now->slots - ret->moves_count : now->settled;
+
     /* Adding a learner moves no slot, but copies every slot. So its progress is counted over all slots. */
     bool is_all = to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD;
     ret->operation = operation_of(&to->operation, is_all ? now->slots : to->operation.moves_count,
                                   is_all ? now->settled : now->moves_settled);
+
     for (; ret->earlier_count < to->earlier_count; ret->earlier_count++)
         ret->earlier[ret->earlier_count] = operation_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
     return ret;
@@ -208,6 +216,7 @@ struct blob *placement_encode(const struct members *from, const struct members *
     placement_fields(&codec, placement);
     for (uint32_t i = 0; i < placement->moves_count; i++)
         move_fields(&codec, &placement->moves[i]);
+
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     free(placement);
@@ -219,9 +228,12 @@ struct node_placement *node_placement_decode(struct bytes bytes)
     struct node_placement *ret = alloc_zero(sizeof(*ret));
     struct codec codec = codec_reader(bytes, NULL);
     placement_fields(&codec, ret);
+
+    /* Only now is the number of moves known, which are stored at the end of the struct. */
     ret = alloc_resize(ret, 1, sizeof(*ret) + ret->moves_count * sizeof(ret->moves[0]));
     for (uint32_t i = 0; i < ret->moves_count; i++)
         move_fields(&codec, &ret->moves[i]);
+
     if (codec_is_done(&codec))
         return ret;
     free(ret);

@@ -11,6 +11,7 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
 {
     if (call->priv.is_probed)
         return false;
+
     uint64_t number = ++node->membership->probes;
     if (!node->world.probe(node->world.arg, number, change->address))
         return false;
@@ -24,33 +25,39 @@ enum err probe_check(const struct node *node, const char *name, const char *at, 
 {
     const char *cluster = store_identity(node->store)->cluster_id;
     uint32_t level = node->membership->table.feature_level;
+
     if (!found->is_answered) {
         return why_set(why, ERR_CONFLICT,
                        "no node answers at '%.100s' (%s): start node %s first, and check its address", at, found->text,
                        name);
     }
+
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
                        "the node at '%.100s' belongs to cluster '%s', not to '%s': correct its "
                        "'cluster.id'",
                        at, found->cluster_id, cluster);
     }
+
     if (strcmp(found->name, name) != 0) {
         return why_set(why, ERR_CONFLICT, "node %s is at '%.100s', not node %s: correct 'name' or 'address'",
                        found->name, at, name);
     }
+
     if (!found->speaks || found->feature_level < level) {
         return why_set(why, ERR_CONFLICT,
                        "node %s supports feature level %u%s, and the cluster uses level %u: start it with "
                        "the build of the other nodes",
                        name, found->feature_level, found->speaks ? "" : " and another protocol", level);
     }
+
     if (found->slot_count != node->groups_count) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has %u slots, the cluster has %u: give it the cluster's "
                        "'cluster.slot_count', and move its data directory aside",
                        name, found->slot_count, node->groups_count);
     }
+
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has data of another cluster, %s: to add it, stop it, move its data directory "
@@ -66,12 +73,17 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct node_call *call = waiter_find_pending(node, NODE_CALL_MEMBER, number);
     struct node_member_change change;
     struct why why = {0};
+
     node->now_ms = node_now_us(node) / 1000;
     node->world.wake(node->world.arg); /* the loop's next turn sends the result */
+
+    /* The probe belongs to grow.c, to replace.c, or to a call that adds a node. That call may have ended meanwhile. */
     if (grow_found(node, number, found) || replace_found(node, number, found))
         return;
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
+
+    /* The call is validated again from the start, because the table may have changed during the probe. */
     list_remove(&call->priv.link);
     call->priv.is_probed = true;
     enum err err = probe_check(node, change.name, change.address, found, &why);

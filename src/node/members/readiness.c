@@ -16,6 +16,7 @@
 enum { FRESH_TICKS = 30, STALE_TICKS = 150 };
 enum { ELECTION_TICKS = 60 }; /* time allowed to notice the loss of a leader, elect the next one, and announce it */
 
+/* Whether this node is no member yet, or the operation that adds it is still running. */
 static bool is_joining(const struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -37,12 +38,15 @@ static bool follow_successor(struct node *node)
                        "this node with that one, or cancel the job",
                        (unsigned)successor->id);
     }
+
+    /* Other files set the notice too, so clear it only if this function has set it. */
     if (is_superseded || node->membership->is_superseded)
         members_notice(node, text);
     node->membership->is_superseded = is_superseded;
     return is_superseded;
 }
 
+/* Whether this node reaches no majority of the cluster's nodes, itself included. */
 static bool is_cut_off(const struct node *node)
 {
     uint32_t up = 0;
@@ -74,12 +78,19 @@ static bool lacks_leader(struct group *group)
         slot->led_ms = node->now_ms;
         return false;
     }
+
+    /* This node has never known a leader, or cannot tell what the others know. */
     if (slot->led_ms == 0 || is_cut_off(node))
         return true;
+
+    /* An election affects all nodes alike. */
     if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
         return false;
+
+    /* If most voters are down, no other node knows a leader either. */
     if (group->holds)
         return !has_stopped(group);
+
     /* Without a replica, a node knows what the leader of slot 0 has announced. */
     return group->reported_leader != 0 && !has_stopped(&node->groups[0]);
 }
@@ -95,6 +106,7 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
     bool is_placed = members_has(&group->place, node->options.id);
     if (is_placed && !votes)
         return !was_up_to_date;
+
     /* A replica that is moving away counts until the leader confirms the move (remove_replica.c). An empty replica does
      * not count, because no such confirmation is ever requested for it. */
     bool is_moving_away = votes && group->last.index > 0 && !replica_is_leaving(group) && !replica_is_removed(group);
@@ -102,17 +114,22 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
     bool counts = group->holds || may_be_needed;
     if (!counts || group_is_only_voter(group))
         return false;
+
     struct raft_status status;
     raft_status(group->raft, &status);
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
         return true;
-    bool is_like_others = was_up_to_date && has_stopped(group); /* no replica of a stopped slot is more recent */
+
+    /* No replica of a stopped slot is more recent than this one. */
+    bool is_like_others = was_up_to_date && has_stopped(group);
     return status.stale_ticks > max_ticks && !is_like_others;
 }
 
 struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
+
+    /* The two limits keep the result from changing back and forth. */
     uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
     struct node_readiness ret = {.is_joining = follow_successor(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
@@ -120,6 +137,7 @@ struct node_readiness members_readiness(struct node *node)
         if (is_behind(&node->groups[slot], max_ticks) && ret.slots_behind++ == 0)
             ret.first_behind = slot;
     }
+
     membership->is_up_to_date = !ret.is_joining && ret.slots_behind == 0;
     membership->was_up_to_date |= membership->is_up_to_date;
     return ret;

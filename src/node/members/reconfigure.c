@@ -23,6 +23,7 @@
 
 enum { MOVES_MAX = 4, MOVE_LAG_MAX = 64 };
 
+/* Inserts id into a sorted list, unless the list has it already or is full. */
 static void add_id(node_id *ids, uint8_t *count, node_id id)
 {
     if (*count == RAFT_MEMBERS_MAX || wire_ids_have(ids, *count, id))
@@ -48,6 +49,7 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
 {
     if (!peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
+
     raft_index before = membership_of(group)->applied[2];
     raft_index expected = before == 0 ? status->commit : before;
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
@@ -55,6 +57,7 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
     return has_stored && has_applied;
 }
 
+/* As peer_is_complete, for any node. The leader itself is always complete. */
 static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
@@ -100,6 +103,7 @@ static bool is_moving(const struct group *group, const struct raft_status *statu
     return false;
 }
 
+/* Whether `target` has a learner that `config` lacks. */
 static bool has_new(const struct raft_config *config, const struct raft_config *target)
 {
     for (uint8_t i = 0; i < target->learners_count; i++)
@@ -128,8 +132,10 @@ static void set_final(const struct raft_status *status, const struct members_pla
         add_id(ret->voters, &ret->voters_count, place->ids[i]);
         can_lead |= !is_damaged(status, place->ids[i]);
     }
+
     if (!can_lead)
         add_id(ret->voters, &ret->voters_count, status->self);
+
     for (uint8_t i = 0; i < learners_count; i++)
         if (!wire_ids_have(ret->voters, ret->voters_count, learners[i]))
             add_id(ret->learners, &ret->learners_count, learners[i]);
@@ -153,6 +159,8 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     node_id learners[RAFT_MEMBERS_MAX], all[RAFT_MEMBERS_MAX];
     uint8_t all_count = table_learners(group->node, all), learners_count = 0;
     uint32_t missing = 0, complete = 0;
+
+    /* The permanent learners. One that is no member yet is left out while it is down. */
     for (uint8_t i = 0; i < all_count; i++) {
         if (!is_reachable(group, config, all[i]))
             continue;
@@ -160,6 +168,8 @@ static bool next_step(const struct group *group, const struct raft_status *statu
         if (!wire_ids_have(config->voters, config->voters_count, all[i]))
             add_id(target.learners, &target.learners_count, all[i]);
     }
+
+    /* The voters stay as they are for now. The nodes of the place that do not vote yet become learners. */
     memcpy(target.voters, config->voters, sizeof(target.voters));
     target.voters_count = config->voters_count;
     for (uint8_t i = 0; i < place->count; i++) {
@@ -176,17 +186,22 @@ static bool next_step(const struct group *group, const struct raft_status *statu
                 add_id(target.learners, &target.learners_count, id);
         }
     }
+
     *ret = (struct config_step){.config = target,
                                 .is_move = is_moving(group, status, &target, learners, learners_count),
                                 .begins = has_new(config, &target)};
     if (!is_same(config, &target))
         return true; /* step 1 */
+
+    /* The voters change only when all new ones are ready, and a majority of the place is complete. */
     if (missing > 0 || complete <= place->count / 2u)
         return false;
     set_final(status, place, learners, learners_count, &ret->config);
     return !is_same(config, &ret->config); /* step 2 */
 }
 
+/* Whether this leader can change the configuration now. Raft requires that it has committed an entry of its own term
+ * (read_ready), and that no other change is under way. */
 static bool may_move(const struct group *group, const struct raft_status *status)
 {
     bool is_established = status->role == RAFT_LEADER && status->read_ready && !status->transferring;
@@ -211,19 +226,24 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
         assert(is_recorded(group->node, id));
         assert(is_complete(group, status, id));
     }
+
     if (has_new_voter)
         assert(complete > next->voters_count / 2u);
 }
 
+/* Proposes the slot's next configuration, if there is one. *moves counts the slots that this node is moving. */
 static void move_group(struct group *group, const struct raft_status *status, uint32_t *moves)
 {
     struct config_step step;
     bool has_step = next_step(group, status, &step);
+
+    /* The limit only keeps new moves from beginning. A move that has begun always continues. */
     if (step.is_move) {
         if (step.begins && *moves >= MOVES_MAX)
             return;
         (*moves)++;
     }
+
     if (!has_step)
         return;
     assert_is_safe(group, status, &step.config);
@@ -269,6 +289,7 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     group->is_uncopyable &= has_only_copy;
 }
 
+/* Updates the slot's applied indexes of the last seconds, for peer_is_complete. */
 static void note_applied(struct group *group)
 {
     struct slot_membership *slot = membership_of(group);
@@ -281,6 +302,7 @@ void reconfigure_second(struct node *node)
 {
     if (node->membership->table.revision == 0)
         return;
+
     bool may_lead = table_may_lead(node, node->options.id);
     uint32_t moves = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -288,11 +310,13 @@ void reconfigure_second(struct node *node)
         note_applied(group);
         if (group->role != RAFT_LEADER)
             continue;
+
         struct raft_status status;
         raft_status(group->raft, &status);
         update_reliance(group, &status);
         if (!may_move(group, &status))
             continue;
+
         if (!may_lead && status.peers_count > 0) {
             hand_over(group, &status);
             raft_status(group->raft, &status);

@@ -16,6 +16,7 @@
  * an old copy. Any other value means that the node was removed. */
 #define TOMBSTONE_OLD_DIRECTORY "outdated"
 
+/* Returns the error with which this node must refuse all requests, or OK. The lasting reasons come first. */
 static enum err find_rejection(const struct node *node)
 {
     const struct membership *membership = node->membership;
@@ -85,6 +86,7 @@ static void note_new_directory(struct node *node, struct peer *peer)
     (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
     if (notes->rejects_directory || !members_is_blank(node))
         return;
+
     notes->rejects_directory = true;
     bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
     rejection_update(node);
@@ -123,6 +125,7 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = is_blank;
     notes->was_refused = notes->has_new_directory = false;
+
     if (notes->rejects_directory) {
         notes->rejects_directory = false;
         rejection_update(node);
@@ -143,12 +146,14 @@ enum err rejection_boot(struct node *node)
 {
     struct store_value value;
     store_value_init(&value);
+
     struct bytes tombstone;
     enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
         set_old_directory(node, "known from an earlier start");
     else if (err == OK && tombstone.len > 0)
         set_removed(node, "known from an earlier start");
+
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }

@@ -35,6 +35,7 @@
 
 enum { ASK_MS = 3000, ASK_TIMEOUT_MS = 2000, ASKING_MAX = 8, STALE_MS = 30000 };
 
+/* Whether the member table assigns the slot only to other nodes, and this node is still a member. */
 static bool is_placed_elsewhere(const struct group *group)
 {
     const struct node *node = group->node;
@@ -46,9 +47,12 @@ static bool is_placed_elsewhere(const struct group *group)
     return !table_is_learner(self) && !members_has(&group->place, node->options.id);
 }
 
+/* Whether the replica has data, and the member table does not want it here. */
 static bool is_removable(const struct group *group)
 {
     bool has_data = !replica_is_blank(group);
+
+    /* A crash during a removal can leave log entries behind. The removal is then repeated. */
     if (replica_is_removed(group))
         has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
     return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
@@ -78,6 +82,7 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
 {
     if (call->err != OK || call->answer == NULL)
         return false;
+
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t revision = reader_le64(&reader);
     raft_index config_index = reader_le64(&reader);
@@ -95,17 +100,21 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     raft_status(group->raft, &status);
     if (ret_commit->index < status.commit)
         return false;
+
+    /* Compare the logs as in a Raft election: the term first, then the index. */
     if (ret_commit->term != status.last.term)
         return ret_commit->term > status.last.term;
     return ret_commit->index >= status.last.index;
 }
 
+/* Advances the removal by the leader's answer. A denial cancels the removal. */
 static void take_answer(struct group *group, const struct node_call *call)
 {
     struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
     if (!is_removable(group))
         return;
+
     struct raft_pos commit;
     if (!is_confirmed(group, call, &commit)) {
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
@@ -113,6 +122,7 @@ static void take_answer(struct group *group, const struct node_call *call)
             set_removal(group, REMOVAL_NONE);
         return;
     }
+
     if (slot->removal == REMOVAL_NONE) {
         set_removal(group, REMOVAL_CONFIRMED);
         slot->confirmed_ms = node->now_ms;
@@ -135,6 +145,7 @@ static void answered(struct node_call *call, void *arg)
     free(question);
 }
 
+/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_has_left answers there. */
 static void ask(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
@@ -142,6 +153,7 @@ static void ask(struct group *group)
     node_id to = group_route(group);
     if (to == 0)
         return;
+
     struct question *question = alloc_zero(sizeof(*question));
     question->group = group;
     struct node_call *call = &question->call;
@@ -152,6 +164,7 @@ static void ask(struct group *group)
     call->priv.started_us = node_now_us(node);
     call->on_done = answered;
     call->arg = question;
+
     membership_of(group)->is_asking = true;
     membership_of(group)->asked_ms = node->now_ms;
     node->membership->questions++;
@@ -173,6 +186,7 @@ void replica_has_left(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (route_to_leader(group, call))
         return;
+
     struct raft_status status;
     raft_status(group->raft, &status);
     uint64_t revision = node->membership->table.revision;
@@ -182,6 +196,8 @@ void replica_has_left(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
         return;
     }
+
+    /* is_confirmed reads this answer. */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, revision);
     buf_put_le64(&buf, status.config_pos.index);
@@ -218,6 +234,7 @@ static bool is_idle(const struct group *group)
     return is_log_idle && !is_applying && !has_install;
 }
 
+/* Called when the removal is written. Creates the slot's Raft core again from the store. */
 static void on_removed(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
@@ -231,6 +248,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
         node_fail(node, err, text);
         return;
     }
+
     members_config_changed(group);
     disk_report(node);
     group_touch(group);
@@ -242,6 +260,7 @@ static void remove_replica(struct group *group)
     assert(group->role != RAFT_LEADER);
     assert(is_placed_elsewhere(group));
     assert(!atomic_load(&group->holds)); /* it serves no reads */
+
     struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -249,9 +268,13 @@ static void remove_replica(struct group *group)
     log_info("node", "removing the replica of a slot that has moved to other nodes",
              "slot=%u applied=%" PRIu64 " last=%" PRIu64, group->slot, group->applied, group->last.index);
     FAILPOINT("leave.begin");
+
     set_removal(group, REMOVAL_NONE);
     struct store_batch *batch = disk_batch(node);
     raft_log_remove_applied(group, batch);
+
+    /* The empty log begins at the leader's commit position, so that the node grants no vote that it would have
+     * refused. */
     struct raft_pos commit = membership_of(group)->commit;
     assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
     struct raftlog_state hard = {status.term, status.vote, status.commit};
@@ -262,8 +285,11 @@ static void remove_replica(struct group *group)
         hard.commit = commit.index;
     }
     store_put_hard_state(batch, group->slot, &hard);
+
+    /* These marks describe the rows and the log that are removed. */
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
+
     purge_dropped(group);
     receiver_remove(group, &marker, on_removed);
     checks_forget(group);
@@ -295,6 +321,7 @@ void removal_second(struct node *node)
     bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
     if (node_rejection(node) != OK)
         return;
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
@@ -303,11 +330,14 @@ void removal_second(struct node *node)
             slot->removal = REMOVAL_NONE;
             continue;
         }
+
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
             may_remove = false;
             continue;
         }
+
+        /* Ask the leader, until it has confirmed the removal twice. */
         bool is_due = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
         bool may_ask = !slot->is_asking && node->membership->questions < ASKING_MAX;
         if (slot->removal != REMOVAL_DUE && is_due && may_ask)

@@ -33,11 +33,13 @@ static const char *replaced_name(const struct members *table, const struct membe
     return strcmp(old->name, new->name) == 0 ? old->name : NULL;
 }
 
+/* If a replacement under one name is running, returns that name. Otherwise returns NULL. */
 static const char *running_name(const struct members *table)
 {
     return table->operation.state == MEMBERS_OPERATION_RUNNING ? replaced_name(table, &table->operation) : NULL;
 }
 
+/* Counts the replacements of this name that have started within the last hour. */
 static uint32_t count_recent(const struct node *node, const char *name)
 {
     const struct members *table = &node->membership->table;
@@ -51,13 +53,15 @@ static uint32_t count_recent(const struct node *node, const char *name)
     return ret;
 }
 
-/* Whether slots may still have been moving when the last operation began. The state of the operation before it does not
- * tell: a cancelled one stays cancelled after its slots have moved back. */
+/* Whether slots may still have been moving when the last operation began. The state of the operation before it is
+ * not enough to tell: a cancelled one stays cancelled after its slots have moved back. */
 static bool has_interrupted(const struct node *node)
 {
     const struct members *table = &node->membership->table;
     if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
         return false;
+
+    /* The table before the last operation had the revision operation.revision - 1. */
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         if (node->membership->slots[slot].settled + 1 < table->operation.revision)
             return true;
@@ -109,11 +113,13 @@ static enum err plan(const struct node *node, const struct members_row *row, nod
     }
     if (count_recent(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
+
     enum err err = check_leaders(node, why);
     if (err != OK)
         return err;
     if (other != NULL)
         return why_set(why, ERR_CONFLICT, "node %s is being replaced first", other);
+
     struct node_member_change change = {.what = NODE_MEMBER_ADD, .id = id, .replaces = row->id};
     memcpy(change.name, row->name, sizeof(change.name));
     (void)snprintf(change.address, sizeof(change.address), "%s",
@@ -130,6 +136,7 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %u has no data, and is not in the member table", (unsigned)member);
         return;
     }
+
     if (plan(node, row, 0, &next, &obstacle) == OK)
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
     else
@@ -143,6 +150,7 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     if (membership->suspect_probe == 0 || membership->suspect_probe != number)
         return false;
     membership->suspect_probe = 0;
+
     table_refresh(node);
     const struct members_row *row = members_find(&membership->table, membership->suspect);
     if (change_must_wait(node) || !members_is_live(row))
@@ -156,6 +164,7 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
      * unless this node has seen its data directory change. */
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
+
     struct members next = {0};
     struct why why = {0};
     node_id id = change_choose_id(&membership->table, found->node);
@@ -167,10 +176,12 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
         assert(node->options.auto_replace);
         assert(members_find(&membership->table, id) == NULL); /* it has never voted under this id */
         assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
+
         /* Record the data directory now, so that a second loss of the disk is noticed even before the new member has
          * joined. */
         new->incarnation = found->incarnation;
         new->feature_level = found->feature_level;
+
         if (change_propose(node, &next) == OK) {
             log_warn("node", "a node has lost its data, replacing it", "name=%s node=%u replaces=%u", row->name,
                      (unsigned)id, (unsigned)row->id);
@@ -180,6 +191,7 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     return true;
 }
 
+/* Whether `row` is being replaced, but runs again with its old data while its successor is down. */
 static bool is_back(const struct node *node, const struct members_row *row)
 {
     const struct members_row *successor = table_find_successor(&node->membership->table, row);
@@ -188,6 +200,8 @@ static bool is_back(const struct node *node, const struct members_row *row)
     return row->id == node->options.id || node->world.heard_ms(node->world.arg, row->id) != 0;
 }
 
+/* Reverses the replacement of a member that is back with its old data. Reverses at most one, because only one table
+ * can be proposed at a time. */
 static void keep_if_back(struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -206,6 +220,7 @@ static void keep_if_back(struct node *node)
     }
 }
 
+/* Whether any member with this name is up. */
 static bool is_name_up(const struct node *node, const char *name)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
@@ -219,14 +234,17 @@ void replace_second(struct node *node)
     struct membership *membership = node->membership;
     if (change_must_wait(node))
         return;
+
     table_refresh(node);
     keep_if_back(node);
+
     /* Probe the peers round robin, so that a peer whose replacement must wait does not block the others. */
     for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
         const struct peer *peer = &node->peers[membership->suspect_turn++ % node->peers_count];
         struct peer_notes *notes = notes_of(node, peer);
         if (!notes->was_refused || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
             continue;
+
         notes->was_refused = false;
         uint64_t number = ++membership->probes;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
@@ -240,10 +258,12 @@ void replace_raise_alarm(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
+
     /* Raise the alarm only while this node is being added to the cluster. A node that has returned with its old data is
      * not being added. */
     if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
+
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         if (row->state == MEMBERS_LEAVING && strcmp(row->name, self->name) == 0) {

@@ -5,8 +5,8 @@
  *
  * The later date proves nothing, so a restored cluster may do only as much as its stage shows (wire/identity.h):
  *
- *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets a
- *     relative, and it asks all listed nodes before it serves (grow.c). It starts again when the operator has stopped
+ *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets
+ *     a relative, and it asks all listed nodes before it serves (grow.c). It starts again when the operator has stopped
  *     the relative.
  *   - Once a client has asked it to write, even in vain, the node is *alone*. It stops the nodes of earlier relatives
  *     that return, or that have no majority. It does not stop a *living* node, which has been serving with a majority.
@@ -14,14 +14,14 @@
  *   - Once another node has joined, the cluster is *established*: an operator has given up that node's data for it. It
  *     also stops living nodes of earlier relatives, but only while it is living itself.
  *
- * A node that exits stores that it was *turned away*. Its next start may be the operator's choice, or only the first one
- * after a power cut, and it cannot tell which. So it serves, but a write gives it no rights: it stops no one, and it
- * stops itself for every relative that is alone or established. That ends when an operator chooses this node, by letting
- * another node join it or by clearing its alarm.
+ * A node that exits stores that it was *turned away*. Its next start may be the operator's choice, or only the first
+ * one after a power cut, and it cannot tell which. So it serves, but a write gives it no rights: it stops no one, and
+ * it stops itself for every relative that is alone or established. That ends when an operator chooses this node, by
+ * letting another node join it or by clearing its alarm.
  *
  * No node stops another one directly. A node stops itself, when it connects to the address of a member and reads the
- * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves again
- * only when an operator clears the alarm, which is refused while the other cluster serves.
+ * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves
+ * again only when an operator clears the alarm, which is refused while the other cluster serves.
  *
  * Anyone can connect to a node, so a relative that only calls stops nothing but an unused node. For the same reason a
  * restore on a spare machine is harmless: no member has its address.
@@ -53,6 +53,7 @@ enum {
 
 /* ---- the standing of this node --------------------------------------------------------------- */
 
+/* Whether a restore has made this data directory, and no other node has joined yet. */
 static bool is_restored_alone(const struct node *node)
 {
     return node->membership->growth.is_restored && table_count_live(&node->membership->table) == 1;
@@ -75,6 +76,7 @@ static enum cluster_stage find_stage(const struct node *node)
     return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
 }
 
+/* Whether this node has served with a majority for LIVING_MS, and has not stopped doing so for that long. */
 static bool is_living(const struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
@@ -87,8 +89,9 @@ struct cluster_standing node_standing(const struct node *node)
     return (struct cluster_standing){.stage = (uint8_t)find_stage(node), .is_living = is_living(node)};
 }
 
-/* Connections alone do not show that, because a node that has stopped keeps them. Nor does a leader, because a few
- * nodes of a large cluster can have the majority of some slots. */
+/* Whether a majority of the members is up, and some slot has a leader. Connections alone do not show that this node
+ * serves, because a node that has stopped keeps them. Nor does a leader alone, because a few nodes of a large
+ * cluster can have the majority of some slots. */
 static bool serves_with_majority(const struct node *node)
 {
     uint32_t up = 1;
@@ -103,6 +106,7 @@ static bool serves_with_majority(const struct node *node)
     return false;
 }
 
+/* Extends the current period of service, for is_living. After a gap of LIVING_MS, a new period begins. */
 static void watch_service(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
@@ -113,22 +117,26 @@ static void watch_service(struct node *node)
     restored->served_until_ms = node->now_ms;
 }
 
+/* Records durably that this node is no longer unused. If it was turned away, it stays so. */
 static void end_unused(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
     if (!restored->is_unused)
         return;
+
     restored->is_unused = false;
     struct bytes mark = restored->was_turned_away ? bytes_of_string(MARK_TURNED_AWAY) : BYTES_NONE;
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, mark);
     disk_want_sync(node);
 }
 
+/* Records durably that an operator has chosen this node, which was turned away. */
 static void end_turned_away(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
     if (!restored->was_turned_away)
         return;
+
     assert(!restored->is_unused); /* it has stopped or was joined, and an unused node does neither */
     restored->was_turned_away = false;
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, BYTES_NONE);
@@ -147,8 +155,8 @@ bool node_is_asking(const struct node *node)
 
 /* ---- giving way ------------------------------------------------------------------------------ */
 
-/* Writes on the loop, and not with the next job of the disk thread. So the node takes no request and adds no node between
- * the meeting and its exit. */
+/* Stores that this unused node was turned away. Writes on the loop, and not with the next job of the disk thread. So
+ * the node takes no request and adds no node between the meeting and its exit. */
 static enum err store_turned_away(struct node *node, struct why *why)
 {
     struct store_batch *batch = store_batch_new(node->store);
@@ -158,6 +166,8 @@ static enum err store_turned_away(struct node *node, struct why *why)
     return err;
 }
 
+/* Ends this unused node, because it has met the relative `name`. is_unused_too says that the relative is unused as
+ * well, which changes the advice in the log. */
 static void exit_for(struct node *node, const char *name, bool is_unused_too)
 {
     const char *advice =
@@ -169,6 +179,7 @@ static void exit_for(struct node *node, const char *name, bool is_unused_too)
               "with their data directories as further sources of --from (guides/lose-the-majority.md). To go back to "
               "the backup and give up all later writes and deletes, stop all other nodes, move their data "
               "directories aside, and start this node again";
+
     if (node->is_failed)
         return;
     log_error("node", "this node was restored, but another node runs with data of the same cluster: exiting",
@@ -182,6 +193,8 @@ static void exit_for(struct node *node, const char *name, bool is_unused_too)
         node_fail(node, ERR_REPLACED, "a restored node yields to the cluster that it has found");
 }
 
+/* Makes this node refuse all requests in favour of the relative at `address`, and raises the alarm cluster_replaced.
+ * Stores nothing. */
 static void stop_serving(struct node *node, const char *address)
 {
     char text[NODE_ALARM_DETAIL_BYTES];
@@ -201,36 +214,46 @@ static void stop_serving(struct node *node, const char *address)
               LOG_QUOTED(text));
 }
 
+/* Whether this node must stop for a relative with this identity and standing. The top of the file has the rules. */
 static bool must_stop_for(const struct node *node, const struct cluster_identity *identity,
                           struct cluster_standing theirs)
 {
+    /* A relative that is unused or has stopped stops no one. */
     if (theirs.stage != CLUSTER_ALONE && theirs.stage != CLUSTER_ESTABLISHED)
         return false;
     if (is_turned_away(node))
         return true;
+
+    /* An earlier cluster stops only a restored node that is still alone, and only while it is living. */
     if (!cluster_identity_is_later(identity, node_identity(node)))
         return is_restored_alone(node) && theirs.is_living;
 
+    /* A later cluster stops every node that is not living. To stop a living one, it must be established and living
+     * itself. */
     bool may_stop_living = theirs.stage == CLUSTER_ESTABLISHED && theirs.is_living;
     return may_stop_living || !is_living(node);
 }
 
+/* Lets a stopped node serve again when an operator has cleared its alarm. */
 static void follow_operator(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
     if (!restored->is_replaced || alarm_is_raised(node, NODE_ALARM_CLUSTER_REPLACED))
         return;
+
     restored->is_replaced = false;
     end_turned_away(node);
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
+
     log_warn("node", "an operator has chosen this cluster over the other one, serving again", "identity=%s",
              LOG_QUOTED(cluster_identity_text(node_identity(node)).text));
 }
 
 /* ---- meeting a relative ---------------------------------------------------------------------- */
 
+/* Records that the relative `name` was met now. Uses its old entry, or else the one that was met longest ago. */
 static void remember(struct node *node, const char *name)
 {
     struct met_node *nodes = node->membership->restored.relatives, *entry = &nodes[0];
@@ -249,15 +272,19 @@ void restored_found_relative(struct node *node, const struct node_member *member
         exit_for(node, member->name, standing.stage == CLUSTER_UNUSED);
         return;
     }
+
     if (standing.stage != CLUSTER_UNUSED) /* an unused node is about to exit, and has nothing to save */
         remember(node, member->name);
     if (!must_stop_for(node, identity, standing))
         return;
 
+    /* While meets_rival is set, an operator cannot clear the alarm. */
     restored->rival_ms = node->now_ms;
     atomic_store(&node->meets_rival, true);
     if (restored->is_replaced)
         return;
+
+    /* The stop must outlast a restart (restored_boot). */
     stop_serving(node, member->address);
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
     disk_want_sync(node);
@@ -280,6 +307,7 @@ void restored_called_by_relative(struct node *node, const char *name)
         remember(node, name);
 }
 
+/* Holds the alarm old_nodes while relatives were met within GONE_MS. */
 static void report_relatives(struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
@@ -313,6 +341,8 @@ enum err restored_boot(struct node *node, struct why *why)
     struct store_value value;
     struct bytes stored;
     store_value_init(&value);
+
+    /* MARK_UNUSED_TURNED_AWAY sets both flags, and each of the other two marks sets one. */
     enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_UNUSED, &value, &stored);
     if (err == OK) {
         node->membership->restored.is_unused = !bytes_is_equal(stored, bytes_of_string(MARK_TURNED_AWAY));
@@ -327,6 +357,7 @@ enum err restored_boot(struct node *node, struct why *why)
                        (const char *)stored.data);
         stop_serving(node, address);
     }
+
     store_value_done(&value);
     if (err == OK || err == ERR_NOT_FOUND)
         return OK;
@@ -344,10 +375,13 @@ void restored_tick(struct node *node)
     struct membership *membership = node->membership;
     if (membership->growth.may_serve)
         atomic_store(&node->is_asking, false);
+
+    /* Another node has joined, so an operator has chosen this cluster. */
     if (table_count_live(&membership->table) > 1) {
         end_unused(node);
         end_turned_away(node);
     }
+
     watch_service(node);
 
     if (node->now_ms - membership->restored.rival_ms >= GONE_MS)

@@ -8,6 +8,8 @@
  *   - row: one member's item in the member table (struct members_row), not a row of RocksDB
  *   - operation: one change of the members, such as adding a node. It lasts until its slots have moved
  *   - announcement: a call that sends the member table and the slots' leaders to a node
+ *   - relative: a cluster that a restore has made from this one, or the reverse (restored.c). But growth.relative is
+ *     a node of the same cluster
  *   - probe: a connection to an address, made only to ask which node listens there
  *
  * Thread: loop. */
@@ -72,7 +74,7 @@ struct offer {
 
 /* State of grow.c, with which a cluster of one node probes the other nodes of 'cluster.members'. */
 struct growth {
-    uint64_t number;                      /* of the pending probe; 0: none */
+    uint64_t number;                      /* number of the pending probe; 0: none */
     uint32_t at;                          /* index of the probed node in options.members */
     bool is_ready;                        /* every node probed so far in this pass over the list can be added */
     bool has_asked;                       /* every listed node has been probed at least once since startup */
@@ -89,7 +91,7 @@ struct growth {
         bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
         uint64_t met_ms;
     } relative;
-    bool is_outdated; /* `relative` is not in slot 0's log either */
+    bool is_outdated; /* this data directory is old: `relative` is not in slot 0's log either */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
     char caller[NAME_SIZE];
     struct cluster_identity caller_identity;
@@ -172,10 +174,12 @@ void table_tick(struct node *node);
 void table_from_options(const struct node *node, struct members *ret);
 /* Rereads the member table from slot 0's state, if entries were applied since the last read. */
 void table_refresh(struct node *node);
-/* Makes `table` the current table and stores it, if it is newer and fits this node. Always takes ownership of its content. */
+/* Makes `table` the current table and stores it, if it is newer and fits this node. Always takes ownership of its
+ * content. */
 void table_adopt(struct node *node, struct members *table);
 /* Makes `table` the current table without storing it. Takes ownership of its content. */
 void table_set(struct node *node, struct members *table);
+/* Adds this node's own copy of the table to the batch. */
 void table_put(struct store_batch *batch, const struct members *table);
 /* Rebuilds node->peers from the member table, keeping the state of known peers, and publishes the result. */
 void table_update_peers(struct node *node);
@@ -186,6 +190,7 @@ bool options_have_name(const struct node *node, const char *name);
 /* Returns the member that replaces the leaving member `row` under the same name, or NULL. row may be NULL. */
 const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
 uint32_t table_count_live(const struct members *table);
+/* Whether the member may lead slots: it is active and no learner. Also true for a node that the table lacks. */
 bool table_may_lead(const struct node *node, node_id id);
 /* Whether the member should be a learner of all slots. row may be NULL. */
 bool table_is_learner(const struct members_row *row);
@@ -297,7 +302,9 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
 
 /* ---- remove_replica.c and balance.c ---------------------------------------------------------- */
 void removal_second(struct node *node);
+/* Whether the group may receive Raft packets. False once the removal of its replica is due. */
 bool removal_accepts_packets(const struct group *group);
+/* Whether the group's Raft timeouts may fire. False from the first confirmation on, so that it does not campaign. */
 bool removal_may_tick(const struct group *group);
 void balance_second(struct node *node);
 /* Whether leadership may be transferred to node `id`. False for a while after a transfer to it has failed. */
