@@ -20,7 +20,10 @@
 #include "node/members/state.h"
 #include "wire/limits.h"
 
-enum { TIMEOUT_MS = 2000, FRESH_MS = 3500 };
+enum {
+    TIMEOUT_MS = 2000, /* time for a node to answer an announcement */
+    FRESH_MS = 3500    /* an older report does not count */
+};
 
 /* ---- what the nodes have reported ------------------------------------------------------------ */
 
@@ -42,7 +45,9 @@ static uint8_t own_bits(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
         return 0;
-    return (uint8_t)(REPORT_LEADS | (table_is_settled(group) ? REPORT_SETTLED : 0));
+    if (table_is_settled(group))
+        return REPORT_LEADS | REPORT_SETTLED;
+    return REPORT_LEADS;
 }
 
 node_id announce_find_leader(const struct node *node, slot_id slot)
@@ -69,8 +74,11 @@ static void set_reported_leader(struct group *group, node_id id)
     if (group->reported_leader == id)
         return;
     const struct peer *former = node_find_peer(group->node, group->reported_leader);
-    if (id == 0 && former != NULL && !atomic_load(&group->holds))
-        group->handover_ms = node_peer_is_up(group->node, former->member.id) ? group->node->now_ms : former->contact_ms;
+    bool loses_leader = id == 0 && former != NULL;
+    if (loses_leader && !atomic_load(&group->holds)) {
+        bool is_up = node_peer_is_up(group->node, former->member.id);
+        group->handover_ms = is_up ? group->node->now_ms : former->contact_ms;
+    }
     group->reported_leader = id;
     group_touch(group);
 }
@@ -313,9 +321,11 @@ void announce_free(struct membership *membership)
 static bool take_leaders(struct node *node, struct reader *reader, bool is_from_member)
 {
     uint64_t count = reader_varint(reader);
-    if (!reader->failed && count == 0)
+    if (reader->failed)
+        return false;
+    if (count == 0) /* the sender does not lead slot 0 */
         return true;
-    if (reader->failed || count != node->groups_count)
+    if (count != node->groups_count)
         return false;
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         uint64_t id = reader_varint(reader);
@@ -354,12 +364,13 @@ void member_announcement(struct group *group, struct node_call *call)
     node_id from = forward_sender(node, call);
     bool is_from_member = node_find_peer(node, from) != NULL;
     bool is_valid = take_leaders(node, &reader, is_from_member);
-    struct bytes bytes = reader_block(&reader), cluster = reader_block(&reader);
+    struct bytes encoded_table = reader_block(&reader);
+    struct bytes cluster = reader_block(&reader);
     struct members table = {0};
-    bool has_table = bytes.len > 0;
+    bool has_table = encoded_table.len > 0;
     is_valid &= reader_is_done(&reader);
     if (is_valid && has_table)
-        is_valid = members_decode(bytes, &table, NULL) == OK;
+        is_valid = members_decode(encoded_table, &table, NULL) == OK;
 
     if (!is_valid) {
         waiter_finish(node, call, ERR_BAD_FORMAT, NULL);

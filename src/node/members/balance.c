@@ -19,11 +19,11 @@
 #include "sys/log.h"
 
 enum {
-    MOVES_MAX = 4, /* leadership transfers that this node starts per second */
-    LAG_MAX = 64,  /* a peer that lacks more entries is not offered the slot */
-    UP_MS = 3000,
-    RETRY_MS = 20000,
-    RETRY_MAX_MS = 600000
+    MOVES_MAX = 4,        /* leadership transfers that this node starts per second */
+    LAG_MAX = 64,         /* a peer that lacks more entries is not offered the slot */
+    UP_MS = 3000,         /* a peer must be up for this long before it is offered a slot */
+    RETRY_MS = 20000,     /* the first delay after a failed transfer */
+    RETRY_MAX_MS = 600000 /* the longest delay */
 };
 
 /* ---- the plan: no side effects --------------------------------------------------------------- */
@@ -143,11 +143,13 @@ static void check_moves(struct node *node)
             continue;
 
         const struct peer *peer = node_find_peer(node, slot->handed_to);
-        struct peer_notes *notes = peer == NULL ? NULL : notes_of(node, peer);
-        if (group->role == RAFT_LEADER && notes != NULL)
-            note_failure(node, notes);
-        else if (group->leader == slot->handed_to && notes != NULL)
-            notes->failed_ms = notes->failed_wait_ms = 0;
+        if (peer != NULL) {
+            struct peer_notes *notes = notes_of(node, peer);
+            if (group->role == RAFT_LEADER)
+                note_failure(node, notes);
+            else if (group->leader == slot->handed_to)
+                notes->failed_ms = notes->failed_wait_ms = 0;
+        }
         slot->handed_to = 0;
     }
 }
@@ -186,7 +188,8 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
-        if (node != BALANCE_NO_NODE && peer->has_reported_disk && peer->disk_free_mb < low_mb)
+        bool is_disk_low = peer->has_reported_disk && peer->disk_free_mb < low_mb;
+        if (node != BALANCE_NO_NODE && is_disk_low)
             capacity[node] = 0;
 
         bool is_up_to_date =
@@ -225,7 +228,10 @@ static void hand_over(struct node *node, const struct node_leader_move *move)
 static bool is_uneven(const struct node *node, const struct node_leader_plan *plan, const uint32_t *capacity)
 {
     uint8_t self = find_node(plan, node->options.id);
-    for (uint32_t i = 0; i < plan->nodes_count && self != BALANCE_NO_NODE; i++)
+    if (self == BALANCE_NO_NODE)
+        return false;
+
+    for (uint32_t i = 0; i < plan->nodes_count; i++)
         if (capacity[i] > 0 && plan->nodes[self].before > plan->nodes[i].before + 1)
             return true;
     return false;

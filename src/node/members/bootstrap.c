@@ -173,13 +173,13 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
-    bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
         return err;
 
     /* The data directory is blank. With other nodes in 'cluster.members', it stays so until they have connected. */
+    bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
     if (!is_alone)
         return OK;
 
@@ -343,17 +343,14 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
 
     /* Find this node in the newest of the two tables. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
-    const struct members_row *self =
-        members_find_named(table->revision > 0 ? table : &next.first, node->options.name, incarnation);
+    const struct members *newest = table->revision > 0 ? table : &next.first;
+    const struct members_row *self = members_find_named(newest, node->options.name, incarnation);
     if (self == NULL || !is_this_node(node, self)) {
         members_done(&next.first);
         return ERR_NEW_DIRECTORY;
     }
 
     next.id = self->id;
-    const struct members_row *founder = members_find(&next.first, next.id);
-    bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
-
     if (table->revision > 0) {
         next.table = *table;
         *table = (struct members){0};
@@ -361,7 +358,10 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
         members_copy(&next.first, &next.table);
     }
 
-    if (!is_founder) /* a node that joins later gets its Raft configurations from the leaders */
+    /* Only a founder keeps the first table. A node that joins later gets its Raft configurations from the leaders. */
+    const struct members_row *founder = members_find(&next.first, next.id);
+    bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
+    if (!is_founder)
         members_done(&next.first);
 
     offer_clear(offer);

@@ -138,7 +138,8 @@ static enum err check_new_member(const struct members *table, const struct node_
  * fit into its Raft configuration. */
 static enum err check_learners(const struct members *table, struct why *why)
 {
-    uint32_t learners = 0, capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
+    uint32_t capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
+    uint32_t learners = 0;
     for (uint32_t i = 0; i < table->rows_count; i++)
         learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
 
@@ -192,7 +193,9 @@ static enum err add_member(const struct node *node, struct node_member_change *c
     enum err err = add_row(next, change, why);
     if (err != OK)
         return err;
-    return change->replaces == 0 ? OK : set_leaving(next, change->replaces, why);
+    if (change->replaces != 0)
+        return set_leaving(next, change->replaces, why);
+    return OK;
 }
 
 static enum err promote(struct members_row *row, struct why *why)
@@ -390,7 +393,8 @@ static enum err check_returns(const struct node *node, const struct members *nex
 {
     const struct members *table = &node->membership->table;
     for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i], *successor = table_find_successor(table, row);
+        const struct members_row *row = &table->rows[i];
+        const struct members_row *successor = table_find_successor(table, row);
         bool returns = successor != NULL && !is_leaving(next, row->id);
         if (!returns)
             continue;
@@ -762,8 +766,10 @@ static enum err propose_table(struct node *node, const struct members *next, str
 
 enum err change_propose(struct node *node, const struct members *next)
 {
+    if (change_must_wait(node))
+        return ERR_CONFIG_PENDING;
     struct raft_pos pos;
-    return change_must_wait(node) ? ERR_CONFIG_PENDING : propose_table(node, next, &pos);
+    return propose_table(node, next, &pos);
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */

@@ -72,7 +72,7 @@ uint32_t grow_count_missing(const struct node *node)
 }
 
 /* Records and logs why a listed node cannot be added. The alarm missing_nodes shows the text. */
-static void note(struct node *node, const char *text)
+static void note_obstacle(struct node *node, const char *text)
 {
     struct growth *growth = &node->membership->growth;
     (void)snprintf(growth->obstacle, sizeof(growth->obstacle), "%.*s", (int)sizeof(growth->obstacle) - 1, text);
@@ -91,7 +91,7 @@ static void add_together(struct node *node)
 
     enum err err = change_add_configured(node, node->membership->growth.is_addable, &why);
     if (err != OK) {
-        note(node, why.text[0] != 0 ? why.text : err_sentence(err));
+        note_obstacle(node, why.text[0] != 0 ? why.text : err_sentence(err));
         return;
     }
     log_info("node", "adding nodes of 'cluster.members'", "listed=%u", node->options.members_count);
@@ -103,7 +103,7 @@ static void on_added(struct node_call *call, void *arg)
     assert(node->membership->growth.is_adding);
     node->membership->growth.is_adding = false;
     if (call->err != OK)
-        note(node, call->why.text);
+        note_obstacle(node, call->why.text);
     node_call_free_result(call);
     free(call);
 }
@@ -167,10 +167,15 @@ static void follow_alarm(struct node *node)
 {
     struct node_alarm alarms[NODE_ALARM_KINDS];
     const char *text = NULL;
-    for (uint32_t i = 0, count = node_get_alarms(node, alarms); i < count; i++)
-        text = alarms[i].kind == NODE_ALARM_OTHER_CLUSTER ? alarms[i].detail : text;
-    if (atomic_exchange(&node->is_disputed, text != NULL) != (text != NULL))
-        members_notice(node, text != NULL ? text : "");
+    uint32_t count = node_get_alarms(node, alarms);
+    for (uint32_t i = 0; i < count; i++)
+        if (alarms[i].kind == NODE_ALARM_OTHER_CLUSTER)
+            text = alarms[i].detail;
+
+    bool is_disputed = text != NULL;
+    bool was_disputed = atomic_exchange(&node->is_disputed, is_disputed);
+    if (is_disputed != was_disputed)
+        members_notice(node, is_disputed ? text : "");
 }
 
 /* Clears the alarm other_cluster, so that the node accepts writes again. */
@@ -259,7 +264,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
 
     /* An unknown caller may be a member of a cluster whose listed nodes have all lost their disks. */
     bool is_young = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
-    if ((members_is_blank(node) || is_young) && !table_knows_name(&membership->table, name)) {
+    bool is_new = members_is_blank(node) || is_young;
+    if (is_new && !table_knows_name(&membership->table, name)) {
         (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
         growth->caller_identity = *identity;
     }
@@ -307,22 +313,27 @@ static bool check_probed(struct node *node, const struct node_member *member, co
     /* The listed node is not blank. */
     bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
     if (is_listed_node && !cluster_identity_is_none(&found->identity)) {
-        note(node, why.text);
+        note_obstacle(node, why.text);
         dispute(node, found->node, member->name, &found->identity, true);
         return false;
     }
 
-    if (err == OK && strcmp(node->membership->growth.stranger, member->name) == 0)
-        end_dispute(node);
-
-    if (err == OK && !found->accepts) {
-        err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
-                      node->options.name);
+    if (err != OK) {
+        note_obstacle(node, why.text);
+        return false;
     }
 
-    if (err != OK)
-        note(node, why.text);
-    return err == OK;
+    /* The node is blank. If it had the data of another cluster before, that dispute is over. */
+    if (strcmp(node->membership->growth.stranger, member->name) == 0)
+        end_dispute(node);
+
+    if (!found->accepts) {
+        (void)why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
+                      node->options.name);
+        note_obstacle(node, why.text);
+        return false;
+    }
+    return true;
 }
 
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found)
@@ -435,18 +446,24 @@ void grow_tick(struct node *node)
     follow_alarm(node);
 
     bool has_grown = !is_alone(node) && !began_with_others(node);
-    if (atomic_load(&node->is_disputed) && (has_grown || node->options.listen[0] == 0))
+    bool runs_alone = node->options.listen[0] == 0;
+    if (atomic_load(&node->is_disputed) && (has_grown || runs_alone))
         end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
 
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_caller(node);
 
-    growth->is_outdated = growth->relative.id != 0 && check_relative(node);
+    if (growth->relative.id != 0)
+        growth->is_outdated = check_relative(node);
+    else
+        growth->is_outdated = false;
 
     /* The wait after startup ends when the listed nodes were probed and unknown members have had time to call, or as
      * soon as all other members have accepted this node. */
     if (!growth->may_serve) {
-        bool has_asked = growth->has_asked || !ask_all(node);
+        bool has_asked = growth->has_asked;
+        if (!has_asked)
+            has_asked = !ask_all(node); /* without a pending probe, there is no answer to wait for */
         bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
         growth->may_serve = (has_asked && has_listened) || is_accepted(node);
     }

@@ -471,7 +471,9 @@ enum err table_boot(struct node *node, struct why *why)
         rename_self(node, table);
 
     err = check_name(node, table, why);
-    return err == OK ? check_level(node, table, why) : err;
+    if (err != OK)
+        return err;
+    return check_level(node, table, why);
 }
 
 /* ---- driver.h -------------------------------------------------------------------------------- */

@@ -8,7 +8,8 @@
 
 enum err members_boot(struct node *node, struct why *why)
 {
-    struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
+    struct membership *membership = alloc_zero(sizeof(*membership));
+    node->membership = membership;
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
 
@@ -18,7 +19,9 @@ enum err members_boot(struct node *node, struct why *why)
         err = table_boot(node, why);
     if (err == OK)
         err = restored_boot(node, why);
-    return err == OK ? rejection_boot(node) : err;
+    if (err == OK)
+        err = rejection_boot(node);
+    return err;
 }
 
 void members_start(struct node *node)

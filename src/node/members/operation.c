@@ -107,34 +107,45 @@ static bool end_one(struct members_operation *operation, uint64_t wall_ms)
 
 bool operation_end(struct members *next, uint64_t wall_ms)
 {
-    bool did = end_one(&next->operation, wall_ms);
+    bool has_ended = end_one(&next->operation, wall_ms);
     for (uint32_t i = 0; i < next->earlier_count; i++)
-        did |= end_one(&next->earlier[i], wall_ms);
-    return did;
+        has_ended |= end_one(&next->earlier[i], wall_ms);
+    return has_ended;
+}
+
+static bool is_adding(const struct members_operation *operation, node_id id)
+{
+    return operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD && operation->node == id;
 }
 
 bool operation_is_adding(const struct members *table, node_id id)
 {
-    for (uint32_t i = 0; i <= table->earlier_count; i++) {
-        const struct members_operation *operation = i < table->earlier_count ? &table->earlier[i] : &table->operation;
-        if (operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD &&
-            operation->node == id)
+    for (uint32_t i = 0; i < table->earlier_count; i++)
+        if (is_adding(&table->earlier[i], id))
             return true;
-    }
-    return false;
+    return is_adding(&table->operation, id);
+}
+
+/* As operation_cancel_additions, for one operation of the table. */
+static void cancel_addition(const struct members *table, struct members_operation *operation, const char *name,
+                            uint64_t wall_ms)
+{
+    const struct members_row *row = members_find(table, operation->node);
+    if (operation->what != NODE_MEMBER_ADD || row == NULL)
+        return;
+    if (row->state != MEMBERS_LEAVING || strcmp(row->name, name) != 0)
+        return;
+
+    bool was_running = end_one(operation, wall_ms);
+    if (was_running)
+        operation->state = MEMBERS_OPERATION_CANCELLED;
 }
 
 void operation_cancel_additions(struct members *next, const char *name, uint64_t wall_ms)
 {
-    for (uint32_t i = 0; i <= next->earlier_count; i++) {
-        struct members_operation *operation = i < next->earlier_count ? &next->earlier[i] : &next->operation;
-        const struct members_row *row = members_find(next, operation->node);
-        if (operation->what != NODE_MEMBER_ADD || row == NULL)
-            continue;
-        bool is_undone = row->state == MEMBERS_LEAVING && strcmp(row->name, name) == 0;
-        if (is_undone && end_one(operation, wall_ms))
-            operation->state = MEMBERS_OPERATION_CANCELLED;
-    }
+    for (uint32_t i = 0; i < next->earlier_count; i++)
+        cancel_addition(next, &next->earlier[i], name, wall_ms);
+    cancel_addition(next, &next->operation, name, wall_ms);
 }
 
 const struct members_operation *operation_find_earlier(const struct members *table, uint64_t revision)

@@ -48,7 +48,7 @@ static unsigned handicap_of(const struct holder *holder)
 }
 
 /* Adds the members in this state to the holders, except for learners. */
-static void add_holders(struct planner *planner, uint8_t state)
+static void add_holders(struct planner *planner, enum members_state state)
 {
     for (uint32_t i = 0; i < planner->table->rows_count; i++) {
         const struct members_row *row = &planner->table->rows[i];
@@ -210,8 +210,12 @@ static struct members_place *find_move(struct planner *planner, const struct hol
 {
     for (uint32_t i = 0; i < planner->table->places_count; i++) {
         struct members_place *place = &planner->table->places[i];
-        if (members_has(place, from->id) && !members_has(place, to->id) &&
-            count_zone(planner, place, to->zone, from->id) <= count_zone(planner, place, from->zone, from->id))
+        if (!members_has(place, from->id) || members_has(place, to->id))
+            continue;
+
+        uint32_t in_new_zone = count_zone(planner, place, to->zone, from->id);
+        uint32_t in_old_zone = count_zone(planner, place, from->zone, from->id);
+        if (in_new_zone <= in_old_zone)
             return place;
     }
     return NULL;
@@ -228,32 +232,48 @@ static bool move_one(struct planner *planner, const struct holder *from, const s
     return true;
 }
 
-/* Step 4 as a chain: finds the shortest chain of moves (breadth first) from holder `first` to a node with at least
- * two slots fewer, and makes these moves. Returns false if that fails. */
-static bool move_by_chain(struct planner *planner, uint32_t first)
+/* Searches breadth first for the shortest chain of moves from holder `first` to one with at least two slots fewer.
+ * Returns the index of that holder, or `first` if there is none. parent[k] becomes the holder that gives k a slot. */
+static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t parent[MEMBERS_LIVE_MAX])
 {
-    uint32_t queue[MEMBERS_LIVE_MAX], parent[MEMBERS_LIVE_MAX], count = 0, last = first;
+    uint32_t queue[MEMBERS_LIVE_MAX], count = 0;
     bool is_seen[MEMBERS_LIVE_MAX] = {false};
     queue[count++] = first;
     is_seen[first] = true;
 
-    for (uint32_t at = 0; at < count && last == first; at++) {
-        for (uint32_t k = 0; k < planner->holders_count && last == first; k++) {
+    for (uint32_t at = 0; at < count; at++) {
+        const struct holder *from = &planner->holders[queue[at]];
+        for (uint32_t k = 0; k < planner->holders_count; k++) {
             const struct holder *to = &planner->holders[k];
-            if (is_seen[k] || handicap_of(to) > 0 || find_move(planner, &planner->holders[queue[at]], to) == NULL)
+            if (is_seen[k] || handicap_of(to) > 0)
                 continue;
+            if (find_move(planner, from, to) == NULL)
+                continue;
+
             is_seen[k] = true;
             parent[k] = queue[at];
             queue[count++] = k;
-            last = to->load + 2 <= planner->holders[first].load ? k : first;
+            if (to->load + 2 <= planner->holders[first].load)
+                return k;
         }
     }
+    return first;
+}
 
-    bool did = last != first;
+/* Step 4 as a chain: moves one slot along each link of the chain that begins at holder `first`. Returns false if there
+ * is no chain, or if a move fails. */
+static bool move_by_chain(struct planner *planner, uint32_t first)
+{
+    uint32_t parent[MEMBERS_LIVE_MAX] = {0};
+    uint32_t last = find_chain(planner, first, parent);
+    if (last == first)
+        return false;
+
     /* Start at the end of the chain, so that a node does not pass on the slot that it has just received. */
-    for (uint32_t k = last; did && k != first; k = parent[k])
-        did = move_one(planner, &planner->holders[parent[k]], &planner->holders[k]);
-    return did;
+    for (uint32_t k = last; k != first; k = parent[k])
+        if (!move_one(planner, &planner->holders[parent[k]], &planner->holders[k]))
+            return false;
+    return true;
 }
 
 /* Step 4: moves one slot away from a node with the most slots. Returns false if the load is even, or if zones forbid
@@ -278,9 +298,13 @@ static bool move_to_emptiest(struct planner *planner)
         return true;
 
     /* Zones forbid the direct move. Try a chain from each node with the most slots. */
-    for (uint32_t i = 0; i < planner->holders_count; i++)
-        if (planner->holders[i].load == most && handicap_of(&planner->holders[i]) == 0 && move_by_chain(planner, i))
+    for (uint32_t i = 0; i < planner->holders_count; i++) {
+        const struct holder *holder = &planner->holders[i];
+        if (holder->load != most || handicap_of(holder) > 0)
+            continue;
+        if (move_by_chain(planner, i))
             return true;
+    }
     return false;
 }
 
@@ -346,8 +370,9 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     }
 
     /* Each step evens out two nodes, so there are at most as many steps as replicas. */
-    for (uint32_t i = 0; i < slots * planner.want && move_to_emptiest(&planner); i++) {
-    }
+    for (uint32_t i = 0; i < slots * planner.want; i++)
+        if (!move_to_emptiest(&planner))
+            break;
 
     for (uint32_t i = 0; i < slots; i++)
         assert_placed(&planner, &table->places[i]);

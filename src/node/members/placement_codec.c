@@ -134,27 +134,29 @@ static struct node_operation operation_of(const struct members_operation *operat
 
 /* Builds the placement that placement_encode sends. The caller frees it. */
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
-                                           const struct placement_progress *now)
+                                           const struct placement_progress *progress)
 {
     struct node_placement *ret = alloc_zero(sizeof(*ret) + to->places_count * sizeof(ret->moves[0]));
     ret->revision = to->revision;
     ret->replica_count = to->replica_count;
-    ret->replicas_up = count_fewest_up(to, &now->down);
+    ret->replicas_up = count_fewest_up(to, &progress->down);
     ret->feature_level = to->feature_level;
-    ret->slots = now->slots;
+    ret->slots = progress->slots;
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
     bool is_plan = from != to || to->revision == 0; /* no move has started yet */
-    ret->settled = is_plan ? now->slots - ret->moves_count : now->settled;
+    ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
 
     /* Adding a learner moves no slot, but copies every slot. So its progress is counted over all slots. */
-    bool is_all = to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD;
-    ret->operation = operation_of(&to->operation, is_all ? now->slots : to->operation.moves_count,
-                                  is_all ? now->settled : now->moves_settled);
+    if (to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD)
+        ret->operation = operation_of(&to->operation, progress->slots, progress->settled);
+    else
+        ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
 
-    for (; ret->earlier_count < to->earlier_count; ret->earlier_count++)
-        ret->earlier[ret->earlier_count] = operation_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
+    ret->earlier_count = to->earlier_count;
+    for (uint32_t i = 0; i < to->earlier_count; i++)
+        ret->earlier[i] = operation_of(&to->earlier[i], progress->slots, progress->settled);
     return ret;
 }
 
@@ -208,9 +210,9 @@ static void placement_fields(struct codec *codec, struct node_placement *placeme
 }
 
 struct blob *placement_encode(const struct members *from, const struct members *to,
-                              const struct placement_progress *now)
+                              const struct placement_progress *progress)
 {
-    struct node_placement *placement = placement_of(from, to, now);
+    struct node_placement *placement = placement_of(from, to, progress);
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     placement_fields(&codec, placement);

@@ -20,7 +20,7 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
     return true;
 }
 
-enum err probe_check(const struct node *node, const char *name, const char *at, const struct node_found *found,
+enum err probe_check(const struct node *node, const char *name, const char *address, const struct node_found *found,
                      struct why *why)
 {
     const char *cluster = store_identity(node->store)->cluster_id;
@@ -28,20 +28,20 @@ enum err probe_check(const struct node *node, const char *name, const char *at, 
 
     if (!found->is_answered) {
         return why_set(why, ERR_CONFLICT,
-                       "no node answers at '%.100s' (%s): start node %s first, and check its address", at, found->text,
-                       name);
+                       "no node answers at '%.100s' (%s): start node %s first, and check its address", address,
+                       found->text, name);
     }
 
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
                        "the node at '%.100s' belongs to cluster '%s', not to '%s': correct its "
                        "'cluster.id'",
-                       at, found->cluster_id, cluster);
+                       address, found->cluster_id, cluster);
     }
 
     if (strcmp(found->name, name) != 0) {
         return why_set(why, ERR_CONFLICT, "node %s is at '%.100s', not node %s: correct 'name' or 'address'",
-                       found->name, at, name);
+                       found->name, address, name);
     }
 
     if (!found->speaks || found->feature_level < level) {

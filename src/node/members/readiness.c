@@ -62,7 +62,9 @@ static bool has_stopped(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
     const node_id *voters = group->holds ? status.config.voters : group->place.ids;
-    uint32_t count = group->holds ? status.config.voters_count : group->place.count, up = 0;
+    uint32_t count = group->holds ? status.config.voters_count : group->place.count;
+
+    uint32_t up = 0;
     for (uint32_t i = 0; i < count; i++)
         up += node_peer_is_up(group->node, voters[i]);
     return up <= count / 2 && !is_cut_off(group->node);
@@ -134,8 +136,11 @@ struct node_readiness members_readiness(struct node *node)
     struct node_readiness ret = {.is_joining = follow_successor(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += lacks_leader(&node->groups[slot]);
-        if (is_behind(&node->groups[slot], max_ticks) && ret.slots_behind++ == 0)
-            ret.first_behind = slot;
+        if (is_behind(&node->groups[slot], max_ticks)) {
+            if (ret.slots_behind == 0)
+                ret.first_behind = slot;
+            ret.slots_behind++;
+        }
     }
 
     membership->is_up_to_date = !ret.is_joining && ret.slots_behind == 0;

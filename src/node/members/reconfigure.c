@@ -21,7 +21,10 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-enum { MOVES_MAX = 4, MOVE_LAG_MAX = 64 };
+enum {
+    MOVES_MAX = 4,    /* slots that this node moves at the same time */
+    MOVE_LAG_MAX = 64 /* a peer that lacks more entries is not complete */
+};
 
 /* Inserts id into a sorted list, unless the list has it already or is full. */
 static void add_id(node_id *ids, uint8_t *count, node_id id)
@@ -50,8 +53,8 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
     if (!peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
 
-    raft_index before = membership_of(group)->applied[2];
-    raft_index expected = before == 0 ? status->commit : before;
+    raft_index applied_before = membership_of(group)->applied[2];
+    raft_index expected = applied_before == 0 ? status->commit : applied_before;
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
     bool has_applied = peer->applied + MOVE_LAG_MAX >= expected;
     return has_stored && has_applied;
@@ -104,7 +107,7 @@ static bool is_moving(const struct group *group, const struct raft_status *statu
 }
 
 /* Whether `target` has a learner that `config` lacks. */
-static bool has_new(const struct raft_config *config, const struct raft_config *target)
+static bool has_new_learner(const struct raft_config *config, const struct raft_config *target)
 {
     for (uint8_t i = 0; i < target->learners_count; i++)
         if (!wire_ids_have(config->learners, config->learners_count, target->learners[i]))
@@ -156,11 +159,11 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
     struct raft_config target = {0};
-    node_id learners[RAFT_MEMBERS_MAX], all[RAFT_MEMBERS_MAX];
-    uint8_t all_count = table_learners(group->node, all), learners_count = 0;
-    uint32_t missing = 0, complete = 0;
 
     /* The permanent learners. One that is no member yet is left out while it is down. */
+    node_id all[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
+    uint8_t all_count = table_learners(group->node, all);
+    uint8_t learners_count = 0;
     for (uint8_t i = 0; i < all_count; i++) {
         if (!is_reachable(group, config, all[i]))
             continue;
@@ -172,6 +175,7 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     /* The voters stay as they are for now. The nodes of the place that do not vote yet become learners. */
     memcpy(target.voters, config->voters, sizeof(target.voters));
     target.voters_count = config->voters_count;
+    uint32_t unready = 0, complete = 0;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
         complete += is_complete(group, status, id);
@@ -181,7 +185,7 @@ static bool next_step(const struct group *group, const struct raft_status *statu
             target.voters_count = 1;
         }
         if (!wire_ids_have(target.voters, target.voters_count, id)) {
-            missing += !may_become_voter(group, status, id);
+            unready += !may_become_voter(group, status, id);
             if (is_reachable(group, config, id))
                 add_id(target.learners, &target.learners_count, id);
         }
@@ -189,12 +193,12 @@ static bool next_step(const struct group *group, const struct raft_status *statu
 
     *ret = (struct config_step){.config = target,
                                 .is_move = is_moving(group, status, &target, learners, learners_count),
-                                .begins = has_new(config, &target)};
+                                .begins = has_new_learner(config, &target)};
     if (!is_same(config, &target))
         return true; /* step 1 */
 
     /* The voters change only when all new ones are ready, and a majority of the place is complete. */
-    if (missing > 0 || complete <= place->count / 2u)
+    if (unready > 0 || complete <= place->count / 2u)
         return false;
     set_final(status, place, learners, learners_count, &ret->config);
     return !is_same(config, &ret->config); /* step 2 */

@@ -33,7 +33,12 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-enum { ASK_MS = 3000, ASK_TIMEOUT_MS = 2000, ASKING_MAX = 8, STALE_MS = 30000 };
+enum {
+    ASK_MS = 3000,         /* interval at which a slot's leader is asked */
+    ASK_TIMEOUT_MS = 2000, /* time for the leader to answer */
+    ASKING_MAX = 8,        /* open questions of this node */
+    STALE_MS = 30000       /* see is_stale */
+};
 
 /* Whether the member table assigns the slot only to other nodes, and this node is still a member. */
 static bool is_placed_elsewhere(const struct group *group)
@@ -64,7 +69,7 @@ static void set_removal(struct group *group, enum removal removal)
     if (removal == REMOVAL_DUE)
         assert(slot->removal != REMOVAL_NONE); /* the leader confirms twice */
     if (slot->removal != removal) {
-        slot->removal = (uint8_t)removal;
+        slot->removal = removal;
         group_touch(group);
     }
 }
@@ -325,7 +330,8 @@ void removal_second(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
-        owed_set(&slot->stale, node->now_ms, is_removable(group) && is_stale(group) ? "moving" : NULL);
+        bool misses_deletes = is_removable(group) && is_stale(group);
+        owed_set(&slot->stale, node->now_ms, misses_deletes ? "moving" : NULL);
         if (!is_removable(group)) {
             slot->removal = REMOVAL_NONE;
             continue;

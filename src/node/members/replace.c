@@ -39,17 +39,22 @@ static const char *running_name(const struct members *table)
     return table->operation.state == MEMBERS_OPERATION_RUNNING ? replaced_name(table, &table->operation) : NULL;
 }
 
+static bool is_recent_replacement(const struct node *node, const struct members_operation *operation, const char *name)
+{
+    const char *replaced = replaced_name(&node->membership->table, operation);
+    if (replaced == NULL || strcmp(replaced, name) != 0)
+        return false;
+    return operation->started_ms + HOUR_MS > node_time_ms(node);
+}
+
 /* Counts the replacements of this name that have started within the last hour. */
 static uint32_t count_recent(const struct node *node, const char *name)
 {
     const struct members *table = &node->membership->table;
     uint32_t ret = 0;
-    for (uint32_t i = 0; i <= table->earlier_count; i++) {
-        const struct members_operation *operation = i < table->earlier_count ? &table->earlier[i] : &table->operation;
-        const char *replaced = replaced_name(table, operation);
-        if (replaced != NULL && strcmp(replaced, name) == 0)
-            ret += operation->started_ms + HOUR_MS > node_time_ms(node);
-    }
+    for (uint32_t i = 0; i < table->earlier_count; i++)
+        ret += is_recent_replacement(node, &table->earlier[i], name);
+    ret += is_recent_replacement(node, &table->operation, name);
     return ret;
 }
 
@@ -195,7 +200,9 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
 static bool is_back(const struct node *node, const struct members_row *row)
 {
     const struct members_row *successor = table_find_successor(&node->membership->table, row);
-    if (successor == NULL || node_peer_is_up(node, successor->id) || !node_peer_is_up(node, row->id))
+    if (successor == NULL || node_peer_is_up(node, successor->id))
+        return false;
+    if (!node_peer_is_up(node, row->id))
         return false;
     return row->id == node->options.id || node->world.heard_ms(node->world.arg, row->id) != 0;
 }
@@ -240,7 +247,8 @@ void replace_second(struct node *node)
 
     /* Probe the peers round robin, so that a peer whose replacement must wait does not block the others. */
     for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
-        const struct peer *peer = &node->peers[membership->suspect_turn++ % node->peers_count];
+        const struct peer *peer = &node->peers[membership->suspect_turn % node->peers_count];
+        membership->suspect_turn++;
         struct peer_notes *notes = notes_of(node, peer);
         if (!notes->was_refused || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
             continue;

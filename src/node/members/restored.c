@@ -80,8 +80,9 @@ static enum cluster_stage find_stage(const struct node *node)
 static bool is_living(const struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
-    return !restored->is_replaced && restored->served_until_ms - restored->served_since_ms >= LIVING_MS &&
-           node->now_ms - restored->served_until_ms < LIVING_MS;
+    bool has_served_long = restored->served_until_ms - restored->served_since_ms >= LIVING_MS;
+    bool has_served_lately = node->now_ms - restored->served_until_ms < LIVING_MS;
+    return !restored->is_replaced && has_served_long && has_served_lately;
 }
 
 struct cluster_standing node_standing(const struct node *node)
@@ -256,10 +257,16 @@ static void follow_operator(struct node *node)
 /* Records that the relative `name` was met now. Uses its old entry, or else the one that was met longest ago. */
 static void remember(struct node *node, const char *name)
 {
-    struct met_node *nodes = node->membership->restored.relatives, *entry = &nodes[0];
-    for (size_t i = 1; i < RELATIVES_MAX && strcmp(entry->name, name) != 0; i++)
-        if (strcmp(nodes[i].name, name) == 0 || nodes[i].met_ms < entry->met_ms)
+    struct met_node *nodes = node->membership->restored.relatives;
+    struct met_node *entry = &nodes[0];
+    for (size_t i = 0; i < RELATIVES_MAX; i++) {
+        if (strcmp(nodes[i].name, name) == 0) {
             entry = &nodes[i];
+            break;
+        }
+        if (nodes[i].met_ms < entry->met_ms)
+            entry = &nodes[i];
+    }
     (void)snprintf(entry->name, sizeof(entry->name), "%s", name);
     entry->met_ms = node->now_ms;
 }

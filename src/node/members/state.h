@@ -44,8 +44,8 @@ struct slot_membership {
     raft_index applied[3]; /* the applied index now, 1 s ago and 2 s ago; 0: unknown */
     uint64_t settled;      /* the latest table revision at which the slot was settled */
 
-    uint8_t removal; /* enum removal */
-    bool is_asking;  /* the leader was asked, and has not answered yet */
+    enum removal removal;
+    bool is_asking; /* the leader was asked, and has not answered yet */
     uint64_t confirmed_ms, asked_ms;
     struct owed stale; /* for the metrics: since when the replica has awaited removal without a leader updating it */
     struct raft_pos commit; /* REMOVAL_DUE: the last entry that the leader had committed */
