@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the catch-up state, and dispatches events to sender.c and
- * receiver.c. catchup.h has the overview. */
+/* Creates the catch-up state, and dispatches events to sender.c and receiver.c. catchup.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

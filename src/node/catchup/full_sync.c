@@ -14,6 +14,7 @@ void full_sync_call(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_CONFLICT, "this node leads the slot: transfer its leadership first");
         return;
     }
+
     struct raft_status status;
     raft_status(group->raft, &status);
     bool is_member = group_find_progress(&status, call->full_sync.node) != NULL;
@@ -23,6 +24,7 @@ void full_sync_call(struct group *group, struct node_call *call)
         log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS, group->slot,
                  call->full_sync.node, ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
     }
+
     if (err == ERR_NOT_FOUND)
         waiter_finish(node, call, err, "no such member of this slot");
     else if (err == ERR_BUSY)

@@ -29,7 +29,7 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-enum { DAMAGED_MAX = 5 };
+enum { DAMAGED_MAX = 5 }; /* the install fails after more damaged chunks than this in a row */
 
 static const char *mode_of(const struct raft_install *install)
 {
@@ -74,10 +74,12 @@ struct sink_op {
 
 static void sink_op_free(struct sink_op *op)
 {
+    /* Reads that are still running outlive the op, and must not touch it when they end. */
     LIST_EACH (item, &op->reads) {
         list_remove(item);
         CONTAINER_OF(item, struct chunk_reads, link)->op = NULL;
     }
+
     buf_done(&op->marker);
     blob_unref(op->body);
     buf_done(&op->cursor);
@@ -85,11 +87,13 @@ static void sink_op_free(struct sink_op *op)
     free(op);
 }
 
+/* Begins a new install: replaces the slot's sink, and adds the install marker to batch. */
 static enum err sink_begin(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     FAILPOINT("receiver.begin");
     msg_sink_free(*op->sink);
     *op->sink = NULL;
+
     bool is_delta = op->install.kind == RAFT_DELTA;
     struct msg_sink_options options = {.slot = op->group->slot,
                                        .kind = is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
@@ -106,10 +110,12 @@ static enum err sink_remove(struct node *node, struct sink_op *op, struct store_
     return msg_drop(node->msg, op->group->slot, buf_bytes(&op->marker), batch, &op->why);
 }
 
+/* Verifies the copy against the sender's end. On success, op->batch has the final batch, and the sink is freed. */
 static enum err sink_finish(struct node *node, struct sink_op *op)
 {
     assert(*op->sink != NULL && op->batch == NULL);
     FAILPOINT("receiver.finish");
+
     op->batch = store_batch_new(node->store);
     enum err err = msg_sink_finish(*op->sink, &op->end, op->batch, &op->why);
     if (err == OK) {
@@ -117,11 +123,13 @@ static enum err sink_finish(struct node *node, struct sink_op *op)
         *op->sink = NULL;
         return OK;
     }
+
     store_batch_free(op->batch);
     op->batch = NULL;
     return err;
 }
 
+/* Writes one chunk of rows. */
 static enum err sink_rows(struct sink_op *op)
 {
     assert(*op->sink != NULL && op->body != NULL);
@@ -129,6 +137,7 @@ static enum err sink_rows(struct sink_op *op)
     FAILPOINT("receiver.rows");
     if (!store_has_space(op->group->node->store, op->body->len))
         return why_set(&op->why, ERR_DISK_FULL, "the copy would leave less than storage.hard_free_bytes free");
+
     enum err err = chunk_decode(blob_bytes(op->body), &chunk, &op->why);
     err = err == OK ? msg_sink_rows(*op->sink, &chunk.rows, &op->why) : err;
     FAILPOINT("receiver.wrote");
@@ -155,12 +164,15 @@ static enum err sink_do(struct node *node, struct sink_op *op, struct store_batc
     return ERR_INTERNAL;
 }
 
+/* Runs an op on the disk thread. Only a failed disk stops the node. Other errors stay in op->err, for the loop. */
 static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
     op->err = sink_do(op->group->node, op, batch);
     if (op->err == ERR_DISK_FAILED)
         return why_set(why, op->err, "%s", op->why.text);
+
+    /* The cursor belongs to the sink, so the loop gets a copy. */
     if (*op->sink != NULL && op->err == OK) {
         msg_sink_info(*op->sink, &op->info);
         buf_clear(&op->cursor);
@@ -178,6 +190,7 @@ static void sink_op_forget(struct disk_task *task)
     sink_op_free(CONTAINER_OF(task, struct sink_op, task));
 }
 
+/* Creates an op, and adds it to the next disk job. The caller then sets the fields of its kind. */
 static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
 {
     assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
@@ -190,6 +203,8 @@ static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
         .session = catchup_of(group)->receiver.install.session,
         .sink = &catchup_of(group)->sink};
     list_init(&op->reads);
+
+    /* These two kinds add their rows to the batch of the disk job. */
     bool is_first = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, is_first ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.ops++;
@@ -206,6 +221,7 @@ static uint32_t choose_credits(struct group *group)
     return catchup->favoured == group ? NODE_CATCHUP_CREDITS : 1;
 }
 
+/* Lets another slot become the favoured one (choose_credits). */
 static void return_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -213,6 +229,7 @@ static void return_credits(struct group *group)
         catchup->favoured = NULL;
 }
 
+/* Asks the sender for the chunks from the first one that is not written yet. */
 static void receiver_fetch(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -224,10 +241,12 @@ static void receiver_fetch(struct group *group)
                           .fetch = {.number = receiver->written,
                                     .cursor = buf_bytes(&receiver->cursor),
                                     .credits = choose_credits(group)}};
+
     receiver->fetched_ms = node->now_ms;
     sender_send(node, receiver->from, &chunk);
 }
 
+/* Counts and logs a chunk that is dropped. The sender is not told. */
 static void receiver_refuse(struct group *group, const struct chunk *chunk, node_id from, const char *why)
 {
     STAT_ADD(group->node, refused_chunks_total, 1);
@@ -243,6 +262,7 @@ static void receiver_fail(struct group *group, const char *what, const char *det
     struct receiver *receiver = &catchup_of(group)->receiver;
     log_error("node", what, "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " detail=%s", group->slot,
               receiver->from, mode_of(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
+
     receiver->is_stopped = true;
     return_credits(group);
     raft_install_received(group->raft, receiver->install.session, false);
@@ -251,6 +271,7 @@ static void receiver_fail(struct group *group, const char *what, const char *det
 
 /* ---- the start of an install ----------------------------------------------------------------- */
 
+/* Ends the calls that wait for this replica: reads are redirected, and commands get an unknown outcome. */
 static void end_calls(struct group *group)
 {
     struct node *node = group->node;
@@ -285,6 +306,7 @@ static void stop_using(struct group *group, enum replica_state next)
 void receiver_boot(struct group *group, const struct marker *marker)
 {
     assert(group->raft == NULL);
+
     struct receiver *receiver = &catchup_of(group)->receiver;
     receiver->has_marker = true;
     receiver->install = marker->install;
@@ -300,7 +322,11 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
     FAILPOINT("receiver.accept");
+
+    /* If the stored marker has this session, its rows are partly written, and the copy continues at the stored
+     * cursor. */
     bool continues = receiver->has_marker && receiver->install.session == install->session;
+
     stop_using(group, REPLICA_INSTALLING);
     *receiver = (struct receiver){.has_marker = continues,
                                   .from = from,
@@ -308,6 +334,7 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
                                   .install = *install,
                                   .started_ms = node->now_ms,
                                   .progress_ms = node->now_ms};
+
     if (continues) {
         (void)receiver_op(group, SINK_RESUME);
     } else {
@@ -315,6 +342,7 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
         op->install = *install;
         marker_encode(&op->marker, &(struct marker){*install, term, from});
     }
+
     log_info("node", continues ? "catch-up continues after a restart" : "catch-up accepted",
              "slot=%u leader=%" PRIu64 " mode=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64, group->slot,
              from, mode_of(install), install->session, install->base, install->target.index);
@@ -325,8 +353,10 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
     assert(receiver_is_idle(group));
     assert(marker_is_removed(marker));
     struct receiver *receiver = &catchup_of(group)->receiver;
+
     stop_using(group, REPLICA_REMOVING);
     *receiver = (struct receiver){.install = marker->install, .has_marker = true};
+
     struct sink_op *op = receiver_op(group, SINK_REMOVE);
     marker_encode(&op->marker, marker);
     op->on_removed = on_removed;
@@ -340,11 +370,13 @@ bool receiver_is_idle(const struct group *group)
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
+/* Starts the verification once the sender's end has arrived, and all chunks before it are written. */
 static void receiver_try_finish(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (!receiver->has_end || receiver->ops > 0 || receiver->is_finishing || receiver->end.number != receiver->written)
         return;
+
     receiver->is_finishing = true;
     receiver_op(group, SINK_FINISH)->end = receiver->end;
 }
@@ -360,6 +392,8 @@ static void chunk_reads_run(struct node_background_job *job)
 static void chunk_reads_done(struct node_background_job *job)
 {
     struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
+
+    /* The disk thread may write the chunk when the last of its reads has ended. */
     list_remove(&reads->link);
     if (reads->op != NULL)
         reads->op->task.is_held = !list_is_empty(&reads->op->reads);
@@ -388,6 +422,7 @@ static void read_ahead(struct sink_op *op, uint32_t rows_count)
     }
 }
 
+/* Queues a chunk of rows for the disk thread, if it is the next one. */
 static void receiver_rows(struct group *group, const struct chunk *chunk, node_id from, struct bytes body)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -398,15 +433,18 @@ static void receiver_rows(struct group *group, const struct chunk *chunk, node_i
         receiver_refuse(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
     }
+
     struct sink_op *op = receiver_op(group, SINK_ROWS);
     op->body = blob_copy(body);
     if (receiver->install.kind == RAFT_DELTA)
         read_ahead(op, chunk->rows.count);
+
     receiver->wanted++;
     receiver->progress_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, body.len);
 }
 
+/* Handles the sender's END chunk. */
 static void receiver_end(struct group *group, const struct chunk *chunk, node_id from)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -415,8 +453,10 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
         receiver_refuse(group, chunk, from, "it ends at another target");
         return;
     }
+
     if (end->number != receiver->wanted)
         return; /* chunks are missing: receiver_tick fetches them */
+
     receiver->has_end = true;
     receiver->end = *end;
     receiver_try_finish(group);
@@ -440,6 +480,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
         receiver_refuse(group, chunk, from, "it belongs to another session");
         return;
     }
+
     if (receiver->is_finishing)
         return; /* a duplicate */
     if (chunk->kind == CHUNK_ROWS) {
@@ -457,6 +498,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
 
 /* ---- results of the disk thread -------------------------------------------------------------- */
 
+/* Handles the result of SINK_BEGIN or SINK_RESUME: the marker is stored, so the first chunk can be fetched. */
 static void receiver_began(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -464,11 +506,13 @@ static void receiver_began(struct group *group, struct sink_op *op)
         receiver_fail(group, "cannot start a catch-up", op->why.text);
         return;
     }
+
     receiver->is_ready = receiver->has_marker = true;
     receiver->written = receiver->wanted = op->info.next_number;
     receiver->cursor = op->cursor;
     op->cursor = (struct buf)BUF_INIT;
     receiver->progress_ms = group->node->now_ms;
+
     /* The core lost its leader right after it accepted the offer, so there is no sender. Wait for the next leader's
      * offer. */
     if (receiver->from == 0) {
@@ -478,6 +522,7 @@ static void receiver_began(struct group *group, struct sink_op *op)
     receiver_fetch(group);
 }
 
+/* Handles the result of SINK_ROWS. */
 static void receiver_wrote(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -486,31 +531,39 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
         log_every(5000, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again", "slot=%u error=%s detail=%s",
                   group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
         receiver->has_end = false;
+
+        /* Expect the failed chunk again, once no later one is queued. receiver_tick fetches it. */
         if (receiver->ops == 0)
             receiver->wanted = receiver->written;
         if (op->err == ERR_CORRUPT && ++receiver->damaged > DAMAGED_MAX)
             receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
         return;
     }
+
     receiver->damaged = 0;
     receiver->written = op->info.next_number;
     receiver->rows = op->info.rows;
     receiver->bytes = op->info.bytes;
+
+    /* Swap the buffers, so that the op frees the old cursor. */
     struct buf cursor = receiver->cursor;
     receiver->cursor = op->cursor;
     op->cursor = cursor;
     receiver->progress_ms = group->node->now_ms;
     group_touch(group);
+
     if (receiver->has_end)
         receiver_try_finish(group);
     else if (!receiver->is_stopped)
         receiver_fetch(group);
 }
 
+/* Handles the result of SINK_FINISH. On success, the Raft core ends the install, and receiver_installed follows. */
 static void receiver_finished(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
+        /* After a failed delta, a full copy follows. After a failed full copy, there is nothing better to try. */
         if (receiver->install.kind == RAFT_FULL) {
             atomic_store(&group->is_diverged, true);
             alarm_raise(group->node, NODE_ALARM_DIVERGED,
@@ -519,12 +572,14 @@ static void receiver_finished(struct group *group, struct sink_op *op)
         receiver_fail(group, "a catch-up ended with another state than its leader's", op->why.text);
         return;
     }
+
     receiver->last = op->batch;
     op->batch = NULL;
     raft_install_received(group->raft, receiver->install.session, true);
     group_dirty(group);
 }
 
+/* Passes the result of an op to the handler for its kind. */
 static void receiver_reported(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -533,8 +588,10 @@ static void receiver_reported(struct group *group, struct sink_op *op)
         op->on_removed(group, op->err, op->why.text);
         return;
     }
+
     if (group->state != REPLICA_INSTALLING || receiver->install.session != op->session)
         return; /* another install has started meanwhile */
+
     receiver->ops--;
     switch ((enum sink_kind)op->kind) {
     case SINK_BEGIN:
@@ -575,15 +632,20 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
             store_remove_config(batch, group->slot, index);
     }
     group->config_rows_count = kept;
+
     struct buf encoded = BUF_INIT;
     wire_config_encode(&encoded, &install->config);
     store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term, buf_bytes(&encoded));
     buf_done(&encoded);
+
+    /* Insert its index at the front of config_rows, which is in ascending order. */
     group_add_config_row(group, 0); /* grows the array by one element */
     memmove(group->config_rows + 1, group->config_rows, kept * sizeof(raft_index));
     group->config_rows[0] = install->config_pos.index;
 }
 
+/* Makes the stored log, and the group's copy of it, begin after the install's target. The Raft core has already
+ * decided whether the entries after the target stay. */
 static void receiver_reset_log(struct group *group, struct store_batch *batch)
 {
     struct raft_pos target = catchup_of(group)->receiver.install.target;
@@ -591,17 +653,20 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
     raft_status(group->raft, &status);
     bool keeps_log = status.last.index > target.index;
     assert(status.base.index == target.index);
+
     if (keeps_log)
         store_compact_prefix(batch, group->slot, target.index, target.term);
     else
         store_reset_log(batch, group->slot, target.index, target.term);
     receiver_put_configs(group, batch, keeps_log);
+
     if (keeps_log) {
         tail_evict(&group->tail, target.index);
     } else {
         tail_done(&group->tail);
         group->tail = (struct log_tail){0};
     }
+
     group->base = status.base;
     group->last = status.last;
 }
@@ -613,15 +678,18 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     struct raft_pos target = receiver->install.target;
     FAILPOINT("receiver.installed");
     assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
+
     struct store_batch *batch = receiver->last;
     receiver->last = NULL;
     assert(batch != NULL);
     receiver_reset_log(group, batch);
     store_put_hard_state(batch, group->slot, &(struct raftlog_state){update->term, update->vote, update->commit});
+
     /* The batch of the next disk job may already hold an older term, vote and commit index. It is written after
      * `batch`, and would overwrite the new values. So put them there too. */
     store_put_hard_state(disk_batch(node), group->slot,
                          &(struct raftlog_state){update->term, update->vote, update->commit});
+
     /* Remove the stored quarantine, unless the replica is still quarantined. That can be so only after a delta: a
      * full install has ended the quarantine in the core. */
     if (!group_is_quarantined(group)) {
@@ -629,8 +697,11 @@ void receiver_installed(struct group *group, const struct raft_update *update)
         /* The batch of the next disk job may also store a quarantine, which concerned the old rows. Override it. */
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
+
     if (receiver->install.kind == RAFT_FULL)
         store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
+
+    /* From here on, the replica counts as having applied the target. */
     disk_add_installed(node, group->slot, target, batch);
     group->applying = group->applied = target.index;
     receiver->has_marker = false;
@@ -652,9 +723,11 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
     struct node *node = group->node;
     bool is_full = receiver->install.kind == RAFT_FULL;
     FAILPOINT("receiver.durable");
+
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
     atomic_store(&group->is_diverged, group_is_quarantined(group));
+
     log_info("node", "catch-up done: this replica equals the leader",
              "slot=%u mode=%s session=%" PRIx64 " applied=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64 " ms=%" PRIu64,
              group->slot, is_full ? "full" : "delta", receiver->install.session, target.index, receiver->bytes,
@@ -675,6 +748,7 @@ void receiver_tick(struct node *node)
             receiver->is_finishing || receiver->ops > 0) {
             continue;
         }
+
         if (raft_current_term(group->raft) != receiver->term) {
             receiver->is_stopped = true; /* the sender is no longer the leader */
             return_credits(group);

@@ -108,6 +108,7 @@ static void session_free(struct session *session)
     free(session);
 }
 
+/* Ends the session. If its background job is running, the job's done function frees it. */
 static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
@@ -116,7 +117,8 @@ static void session_close(struct session *session)
         session_free(session);
 }
 
-/* Returns false if the frame was certainly not sent. */
+/* Sends an encoded chunk. send_frame adds a frame header of its own. Returns false if the frame was certainly not
+ * sent. */
 static bool send_body(struct node *node, node_id to, struct buf *frame)
 {
     struct bytes body = bytes_of(frame->data + FRAME_HEADER_BYTES, frame->len - FRAME_HEADER_BYTES);
@@ -154,11 +156,13 @@ static void send_end(struct session *session)
 
 /* ---- the end of a session -------------------------------------------------------------------- */
 
+/* Ends a session that has failed. If it was offered, the peer and the Raft core are told. */
 static void session_fail(struct session *session, enum err err, const char *text)
 {
     assert(session->state != SESSION_ENDED);
     struct group *group = session->group;
     struct node *node = group->node;
+
     if (session->state != SESSION_OPENING) {
         log_warn("node", "catch-up failed",
                  "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " bytes=%" PRIu64 " rows=%" PRIu64 " why=%s",
@@ -179,6 +183,7 @@ static void session_succeed(struct session *session)
     struct node *node = group->node;
     enum node_catchup_mode mode = session_mode(session);
     FAILPOINT("sender.done");
+
     uint64_t took_ms = node->now_ms - session->started_ms;
     log_info("node", "catch-up ended: the peer continues by log",
              "slot=%u peer=%" PRIu64 " mode=%s reason=%s target=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64
@@ -186,9 +191,11 @@ static void session_succeed(struct session *session)
              group->slot, session->peer, mode_names[mode], reason_names[session->reason], session->install.target.index,
              session->bytes, session->rows, took_ms);
     atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
+
     /* Keep the log after the target for a while: the peer needs those entries next. */
     catchup_of(group)->kept_from = session->install.target.index;
     catchup_of(group)->kept_until_ms = node->now_ms + NODE_CATCHUP_KEEP_MS;
+
     session_close(session);
 }
 
@@ -218,12 +225,14 @@ void sender_check(struct group *group)
         end_sessions(group, ERR_NOT_LEADER, "this node no longer leads the slot");
         return;
     }
+
     struct raft_status status;
     raft_status(group->raft, &status);
     LIST_EACH (item, &node->catchup->sessions) {
         struct session *session = CONTAINER_OF(item, struct session, link);
         if (session->group != group || session->state == SESSION_ENDED)
             continue;
+
         const struct raft_progress_status *peer = group_find_progress(&status, session->peer);
         if (status.term != session->term || peer == NULL)
             session_fail(session, ERR_NOT_LEADER, "the term changed, or the peer left the slot");
@@ -261,6 +270,7 @@ static void session_choose(struct session *session)
     session->install.kind = RAFT_FULL;
     if (session->is_ordered)
         return; /* open_done sets the reason */
+
     if (!estimate->delta_possible) {
         session->reason = NODE_WHY_FLOOR;
     } else if (estimate->delta_bytes >= estimate->full_bytes / 2) {
@@ -271,6 +281,7 @@ static void session_choose(struct session *session)
     }
 }
 
+/* Takes the snapshot, and chooses the kind of install. Thread: background */
 static void open_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -279,11 +290,13 @@ static void open_run(struct node_background_job *job)
     session->err = msg_source_open(msg, session->group->slot, &session->source, &session->why);
     if (session->err != OK)
         return;
+
     FAILPOINT("sender.open");
     msg_source_info(session->source, &session->info);
     session->err = msg_source_estimate(session->source, session->applied, &session->estimate, &session->why);
     if (session->err != OK)
         return;
+
     session_choose(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
     session->install.base = is_delta ? session->applied : 0;
@@ -324,20 +337,25 @@ static bool session_offer(struct session *session)
     session->install.session =
         node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
     session->install.target = (struct raft_pos){session->info.applied_term, session->info.applied_index};
+
     struct why why = {0};
     if (session->info.applied_index == 0 || session_config(session, &why) != OK) {
         log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot, LOG_QUOTED(why.text));
         return false;
     }
+
     FAILPOINT("sender.offer");
     raft_install_offer(group->raft, session->peer, &session->install);
     group_dirty(group);
+
+    /* The core silently ignores an offer that it no longer wants. Only the peer's status shows that. */
     struct raft_status status;
     raft_status(group->raft, &status);
     const struct raft_progress_status *peer = group_find_progress(&status, session->peer);
     return peer != NULL && peer->install_session == session->install.session;
 }
 
+/* If the session has met a damaged row, has the slot checked. Raises an alarm if no other node has the slot. */
 static void session_note_damage(struct session *session)
 {
     struct group *group = session->group;
@@ -352,6 +370,7 @@ static void session_note_damage(struct session *session)
     }
 }
 
+/* Offers the install when its snapshot is taken, unless that has failed, or the session is out of date meanwhile. */
 static void open_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -359,6 +378,7 @@ static void open_done(struct node_background_job *job)
     struct node *node = group->node;
     assert(session->is_busy);
     session->is_busy = false;
+
     if (session->err == ERR_DISK_FAILED)
         node_fail(node, session->err, session->why.text);
     if (session->err != OK) {
@@ -366,6 +386,7 @@ static void open_done(struct node_background_job *job)
                   LOG_QUOTED(session->why.text));
         session_note_damage(session);
     }
+
     bool has_failed = session->err != OK || node->is_failed;
     bool still_leads = group->role == RAFT_LEADER && raft_current_term(group->raft) == session->term;
     bool may_offer = !has_failed && still_leads && session->state != SESSION_ENDED;
@@ -373,14 +394,18 @@ static void open_done(struct node_background_job *job)
         session_close(session);
         return;
     }
+
     session->state = SESSION_OFFERED;
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms;
+
+    /* If sender_order has not asked for the full install, the core has, because the peer refused an earlier one. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_ours = catchup->ordered_peer == session->peer;
         session->reason = is_ours ? catchup->ordered_reason : NODE_WHY_REFUSED;
     }
+
     log_info("node", "catch-up started",
              "slot=%u peer=%" PRIu64 " mode=%s reason=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64
              " floor=%" PRIu64 " about_bytes=%" PRIu64,
@@ -403,6 +428,7 @@ static bool can_start_session(const struct node *node)
     return sender_count(node) < NODE_CATCHUP_OUT_MAX;
 }
 
+/* Whether the peer seems to be down. A session for it would only keep other peers waiting. */
 static bool peer_is_silent(struct group *group, node_id peer)
 {
     struct raft_status status;
@@ -425,6 +451,7 @@ static void queue_need(struct group *group, const struct raft_need *need)
         if (other->slot == group->slot && other->need.peer == need->peer)
             return;
     }
+
     if (catchup->waiting_count < NODE_CATCHUP_NEEDS_MAX) {
         catchup->waiting[catchup->waiting_count++] =
             (struct waiting_need){group->slot, raft_current_term(group->raft), *need};
@@ -438,6 +465,7 @@ void sender_run(struct node *node)
         struct waiting_need next = catchup->waiting[0];
         catchup->waiting_count--;
         memmove(catchup->waiting, catchup->waiting + 1, catchup->waiting_count * sizeof(next));
+
         struct group *group = node_group(node, next.slot);
         if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term)
             sender_need(group, &next.need);
@@ -452,10 +480,12 @@ void sender_need(struct group *group, const struct raft_need *need)
         peer_is_silent(group, need->peer)) { /* the core requests the install again later */
         return;
     }
+
     if (!can_start_session(node)) {
         queue_need(group, need);
         return;
     }
+
     struct session *session = alloc_zero(sizeof(*session));
     session->group = group;
     session->peer = need->peer;
@@ -465,6 +495,7 @@ void sender_need(struct group *group, const struct raft_need *need)
     session->started_ms = session->heard_ms = node->now_ms;
     list_init(&session->link);
     list_append(&node->catchup->sessions, &session->link);
+
     session->job.run = open_run;
     session->job.done = open_done;
     session->job.forget = session_forget;
@@ -485,6 +516,7 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
+/* Reads and encodes the chunk number `next`. Thread: background */
 static void chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -496,6 +528,7 @@ static void chunk_run(struct node_background_job *job)
     buf_clear(&session->next_cursor);
     session->err = msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
                                    0, &out, &session->next_cursor, &session->is_done, &session->why);
+
     if (session->err == OK) {
         session->frame_rows = out.head.rows.count;
         chunk_out_end(&out, buf_bytes(&session->next_cursor), &session->frame);
@@ -509,12 +542,14 @@ static void chunk_run(struct node_background_job *job)
 
 static void session_pump(struct session *session);
 
+/* Sends the chunk that chunk_run has read, and starts to read the next one. */
 static void chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct node *node = session->group->node;
     assert(session->is_busy);
     session->is_busy = false;
+
     if (session->state == SESSION_ENDED) {
         session_free(session);
         return;
@@ -523,25 +558,32 @@ static void chunk_done(struct node_background_job *job)
         node_fail(node, session->err, session->why.text);
         return;
     }
+
+    /* The peer has asked for another chunk meanwhile. This one is dropped, and so is its error. */
     if (session->must_rewind) {
         session_pump(session);
         return;
     }
+
     if (session->err != OK) {
         session_note_damage(session);
         session_fail(session, session->err, session->why.text);
         return;
     }
+
     if (!send_body(node, session->peer, &session->frame))
         STAT_ADD(node, packets_dropped_total, 1); /* the peer fetches it again */
     node->catchup->tokens -= (int64_t)session->frame.len;
     session->bytes += session->frame.len;
     session->rows += session->frame_rows;
     STAT_ADD(node, catchup_sent_bytes_total, session->frame.len);
+
+    /* The next chunk begins where this one ends. Swapping the buffers avoids a copy. */
     struct buf cursor = session->cursor;
     session->cursor = session->next_cursor;
     session->next_cursor = cursor;
     session->next++;
+
     if (session->is_done)
         send_end(session);
     group_touch(session->group);
@@ -554,6 +596,7 @@ static void session_pump(struct session *session)
     struct node *node = session->group->node;
     if (session->is_busy || session->state != SESSION_STREAMING)
         return;
+
     if (session->must_rewind) {
         session->must_rewind = false;
         session->is_done = false;
@@ -561,8 +604,11 @@ static void session_pump(struct session *session)
         buf_clear(&session->cursor);
         buf_append_bytes(&session->cursor, buf_bytes(&session->rewind_cursor));
     }
+
+    /* Wait at the end, without credits from the peer, or at the rate limit. */
     if (session->is_done || session->next >= session->limit || node->catchup->tokens <= 0 || node->is_ending)
         return;
+
     session->job.run = chunk_run;
     session->job.done = chunk_done;
     session->is_busy = true;
@@ -584,16 +630,22 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
     bool is_end = !session->is_busy && session->is_done && fetch->number == session->next;
     bool is_again = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
     bool is_in_transit = is_again && !session->is_lost && session_is_in_transit(session);
+
     session->fetched = fetch->number;
     session->limit = fetch->number + fetch->credits;
     session->was_fetched = true;
     session->is_lost = false;
+
+    /* A slow link is still sending the chunk. */
     if (is_in_transit)
         return;
+
+    /* The peer has all chunks, and lacks only the END. */
     if (is_end) {
         send_end(session);
         return;
     }
+
     if (is_again || fetch->number > session->next || (session->next == 0 && fetch->cursor.len != 0)) {
         session->must_rewind = true;
         session->rewind_to = fetch->number;
@@ -611,6 +663,7 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
         send_stop(node, from, chunk->slot, chunk->session, chunk->term, ERR_NOT_FOUND);
         return;
     }
+
     session->heard_ms = node->now_ms;
     session->state = SESSION_STREAMING;
     session_fetch(session, &chunk->fetch);
@@ -627,6 +680,7 @@ static void refill_tokens(struct node *node)
     uint64_t passed_ms = node->now_ms - catchup->refilled_ms;
     catchup->refilled_ms = node->now_ms;
     int64_t most = (int64_t)(rate / 4) + 1;
+
     passed_ms = MIN(passed_ms, 1000);
     catchup->tokens += (int64_t)(rate * passed_ms / 1000);
     catchup->tokens = MIN(catchup->tokens, most);
@@ -672,9 +726,12 @@ raft_index sender_pin(const struct group *group)
         const struct session *session = CONTAINER_OF(item, struct session, link);
         if (session->group != group || session->state == SESSION_ENDED)
             continue;
+
+        /* The target of an opening session is not known yet, so it keeps the whole log. */
         raft_index at = session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
         pin = MIN(at, pin);
     }
+
     const struct slot_catchup *catchup = catchup_of(group);
     if (catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms && catchup->kept_from < pin)
         pin = catchup->kept_from;
@@ -694,6 +751,7 @@ void sender_get_progress(const struct group *group, struct node_replica *ret)
     const struct session *session = session_find(group->node, group->slot, ret->node);
     if (session == NULL || session->state == SESSION_OPENING || session->state == SESSION_ENDED)
         return;
+
     bool is_full = session->install.kind == RAFT_FULL;
     uint64_t total = is_full ? session->estimate.full_bytes : session->estimate.delta_bytes;
     uint64_t passed_ms = group->node->now_ms - session->started_ms;

@@ -72,11 +72,14 @@ static inline struct slot_catchup *catchup_of(const struct group *group)
 
 /* Sends an INSTALL frame, which may be lost. The receiver also uses this function, to request chunks (FETCH). */
 void sender_send(struct node *node, node_id to, const struct chunk *chunk);
+
+/* Handles a FETCH from a peer. */
 void sender_fetch(struct node *node, node_id from, const struct chunk *chunk);
 void sender_run(struct node *node);
 void sender_tick(struct node *node);
 void sender_free(struct node *node);
 
+/* Handles a chunk from the sender: ROWS, END or STOP. */
 void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
 void receiver_tick(struct node *node);
 void receiver_free(struct slot_catchup *catchup);
