@@ -50,6 +50,7 @@ struct replica_check {
     struct hash128 digest;   /* computed from the rows */
 };
 
+/* Returns the slot's replica_check, and creates it at the first call. */
 static struct replica_check *check_of(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -70,8 +71,9 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Sleeps as needed to keep to rate_of_checks. In a large store the check of a slot then takes an hour. So it runs at full
- * speed while a purge waits for its snapshot. Returns false if the check must end. */
+/* Sleeps as needed to keep to rate_of_checks. `bytes` is the total that was read so far. In a large store, the check
+ * of a slot then takes an hour, so it runs at full speed while a purge waits for its snapshot. Returns false if the
+ * check must end. */
 static bool pace(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
@@ -82,24 +84,29 @@ static bool pace(uint64_t bytes, void *arg)
         continue;
 
     if (atomic_load(&node->purge_waits))
-        check->pace = (struct pace){0}; /* or it would make up for the haste afterwards */
+        check->pace = (struct pace){0}; /* otherwise it would sleep afterwards to make up for this */
     return !atomic_load(&check->must_end);
 }
 
+/* Reads all rows of the snapshot, and computes their digest. */
 static void rows_run(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     assert(check->snapshot != NULL);
     struct node *node = check->group->node;
     struct checks *checks = node->checks;
+
     check->began_us = node_now_us(node);
     check->counted_bytes = 0;
     check->pace = (struct pace){0};
+
+    /* Empty the cache, so that the rows come from the disk. That slows down all other reads, so it is done rarely. */
     if (checks->cache_cleared_us == 0 ||
         check->began_us - checks->cache_cleared_us >= NODE_CHECK_UNCACHED_MS * 1000ull) {
         checks->cache_cleared_us = check->began_us;
         store_forget_cached(node->store);
     }
+
     check->err =
         msg_recompute_paced(node->msg, check->group->slot, check->snapshot, pace, check, &check->found, &check->why);
 }
@@ -112,6 +119,7 @@ static void rows_forget(struct node_background_job *job)
 
 /* ---- a replica: loop ------------------------------------------------------------------------- */
 
+/* Ends the call with this replica's result. `reason` says why it is not ok, or is "". */
 static void answer(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
                    struct hash128 digest, const char *reason)
 {
@@ -149,6 +157,7 @@ static const char *find_fault(const struct replica_check *check)
     return hash128_is_equal(check->found.stored, check->found.recomputed) ? NULL : "the rows do not match their digest";
 }
 
+/* Records the result of rows_run, and answers the calls that wait for it. */
 static void rows_done(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
@@ -157,10 +166,12 @@ static void rows_done(struct node_background_job *job)
     assert(check->is_running);
     check->is_running = false;
     drop_snapshot(check);
+
     if (check->err == ERR_DISK_FAILED) {
         node_fail(node, ERR_DISK_FAILED, check->why.text);
         return;
     }
+
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
@@ -169,11 +180,14 @@ static void rows_done(struct node_background_job *job)
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
     }
+
     if (has_result && fault != NULL) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a check found damaged rows: %s", group->slot, fault);
         log_error("node", "a check found damaged rows", "slot=%u index=%" PRIu64 " detail=%s", group->slot,
                   check->index, LOG_QUOTED(fault));
     }
+
+    /* Damaged rows are reported with the stored digest, which is still right (step 3 at the top of the file). */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         if (call->check.index == check->index && has_result) {
@@ -205,6 +219,7 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
         store_snapshot_free(group->node->store, snapshot); /* its call will be answered "busy" */
         return;
     }
+
     drop_snapshot(check);
     check->snapshot = snapshot;
     check->index = index;
@@ -223,6 +238,8 @@ static const char *why_unchecked(struct group *group)
     return status.amnesia ? "amnesia" : NULL;
 }
 
+/* Handles the leader's request for this replica's digest. The request can arrive before or after the snapshot is
+ * taken, so the call waits in a list. */
 static void check_replica(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -236,6 +253,7 @@ static void check_replica(struct group *group, struct node_call *call)
         answer(node, call, 0, NODE_DIVERGED, (struct hash128){0}, "quarantined");
         return;
     }
+
     call->priv.stage = WAITER_PENDING;
     call->priv.asked_ms = node->now_ms;
     list_append(&check->calls, &call->priv.link);
@@ -248,11 +266,15 @@ void check_slot_second(struct group *group)
     struct replica_check *check = checks_of(group)->check;
     if (check == NULL)
         return;
+
     struct node *node = group->node;
+
+    /* Stop reading if no call waits for the result any more. */
     if (check->is_running && !is_wanted(check))
         atomic_store(&check->must_end, true);
     if (!check->is_running && check->snapshot != NULL && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
+
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         bool is_read = check->snapshot != NULL && call->check.index == check->index;
@@ -394,9 +416,11 @@ static void all_answered(struct group *group, struct node_call *call, struct nod
         waiter_finish(node, call, ERR_NO_LEADER, "the leader changed while the slot was checked");
         return;
     }
+
     STAT_ADD(node, checks_diverged_total, has_diverged);
     STAT_ADD(node, checks_unchecked_total, !has_diverged && has_unchecked);
     STAT_ADD(node, checks_ok_total, !has_diverged && !has_unchecked);
+
     for (uint32_t i = 0; i < admin->items_count && is_decided; i++)
         if (admin->items[i].checked == NODE_DIVERGED)
             digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);
@@ -406,12 +430,16 @@ static void all_answered(struct group *group, struct node_call *call, struct nod
 void check_slot(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* The leader sends a part of the call to each member, itself included. */
     if (call->priv.is_part) {
         check_replica(group, call);
         return;
     }
+
     if (route_to_leader(group, call))
         return;
+
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
@@ -419,6 +447,7 @@ void check_slot(struct group *group, struct node_call *call)
         waiter_finish(node, call, err, NULL);
         return;
     }
+
     call->check.index = pos.index;
     call->check.term = pos.term;
     fan_out(group, call, all_answered);

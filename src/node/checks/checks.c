@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the checks, runs their periodic work, and reports
- * overdue repairs. checks.h has the overview. */
+/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -45,18 +44,22 @@ void checks_forget(struct group *group)
     check_slot_forget(group);
 }
 
+/* Whether the replica has wrong rows, an unfinished copy, or a log that has lost entries. */
 static bool needs_repair(const struct group *group)
 {
     if (replica_is_halted(group) || atomic_load(&group->is_diverged))
         return true;
+
     bool is_copying = !replica_is_complete(group) && !replica_is_removed(group);
     if (is_copying)
         return true;
+
     struct raft_status status;
     raft_status(group->raft, &status);
     return status.amnesia && group->holds;
 }
 
+/* Returns what the repair waits for, as a label for the metrics. */
 static const char *repair_blocked_by(const struct group *group)
 {
     if (group_is_only_voter(group))

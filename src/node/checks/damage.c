@@ -39,10 +39,12 @@ static bool hand_over(struct group *group)
     struct slot_checks *checks = checks_of(group);
     if (group->role != RAFT_LEADER)
         return false;
+
     struct raft_status status;
     raft_status(group->raft, &status);
     if (status.transferring || group->node->now_ms < checks->hand_over_ms)
         return status.transferring;
+
     checks->hand_over_ms = group->node->now_ms + NODE_RECHECK_MS;
     node_id to = route_successor(group);
     if (to == 0 || raft_transfer(group->raft, to) != OK)
@@ -58,10 +60,13 @@ static void note_check(struct group *group, const char *job)
 {
     struct slot_checks *checks = checks_of(group);
     uint64_t now_ms = group->node->now_ms;
+
+    /* The delay doubles with each check. After a long time without damage, it begins again with the shortest one. */
     bool is_new = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_RECHECK_MAX_MS;
     checks->wait_ms = is_new ? NODE_RECHECK_MS : checks->wait_ms * 2;
     if (checks->wait_ms > NODE_RECHECK_MAX_MS)
         checks->wait_ms = NODE_RECHECK_MAX_MS;
+
     checks->checked_ms = now_ms;
     log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s", group->slot, job);
 }
@@ -73,6 +78,7 @@ static void check_if_damaged(struct group *group)
     struct slot_checks *checks = checks_of(group);
     if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed))
         return;
+
     bool needs_check = replica_is_complete(group) && !atomic_load(&group->is_diverged) && !group_is_alone(group) &&
                        !was_checked(group) && !node->has_damaged_table;
     if (needs_check) {
@@ -81,6 +87,7 @@ static void check_if_damaged(struct group *group)
             return; /* retried in a second */
         note_check(group, job);
     }
+
     atomic_store(&group->is_damaged, false);
     checks->hand_over_ms = 0;
 }
@@ -92,6 +99,7 @@ static void watch_tables(struct node *node)
     bool is_damaged = store_has_damage(node->store);
     if (is_damaged == node->has_damaged_table)
         return;
+
     atomic_store(&node->has_damaged_table, is_damaged);
     disk_report(node);
     if (is_damaged) {
@@ -114,6 +122,7 @@ static void lengthen_log(struct group *group)
 {
     if (group->role != RAFT_LEADER || group->commit != group->last.index)
         return;
+
     struct raft_status status;
     raft_status(group->raft, &status);
     bool is_needed = false;
@@ -121,6 +130,7 @@ static void lengthen_log(struct group *group)
         const struct raft_progress_status *peer = &status.peers[i];
         is_needed |= peer->amnesia && peer->active && peer->match == status.last.index;
     }
+
     struct raft_entry entry = {.kind = RAFT_ENTRY_EMPTY};
     struct raft_pos pos;
     if (is_needed && raft_propose(group->raft, &entry, 1, &pos) == OK) /* on failure, retried in a second */
@@ -134,6 +144,7 @@ static void report_lost_log(struct group *group)
     struct slot_checks *checks = checks_of(group);
     if (!group->has_amnesia || !group_is_only_voter(group) || checks->has_reported_lost_log)
         return;
+
     checks->has_reported_lost_log = true;
     alarm_raise(group->node, NODE_ALARM_CORRUPT,
                 "slot %u is stopped: its Raft log may have lost entries that no other node has; use 'lethed restore'",
@@ -165,10 +176,13 @@ void damage_stops_apply(struct group *group, const char *text)
     if (group->state != REPLICA_INSTALLING) /* else the entry was handed to the disk before the install began */
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_halt(group);
+
+    /* With other voters, a full install can repair the replica. The only voter can only stop. */
     if (!group_is_only_voter(group)) {
         digest_quarantine_damaged(group, text);
         return;
     }
+
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u is halted: %s", group->slot, text);
     log_error("node", "a committed entry needs a damaged row, and no other node has it: the slot is halted",
               "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));

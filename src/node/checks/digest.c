@@ -67,6 +67,7 @@ struct comparison {
     bool is_quarantined; /* the leader found itself in the minority in this round */
 };
 
+/* Returns the slot's comparison, and creates it at the first call. */
 static struct comparison *comparison_of(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -90,6 +91,7 @@ static const struct row_applied *ring_find(const struct digest_ring *ring, raft_
     return NULL;
 }
 
+/* Returns the state that this replica has recorded for the log index, or NULL. */
 static const struct row_applied *find_state(const struct comparison *comparison, raft_index index)
 {
     const struct row_applied *state = ring_find(&comparison->recent, index);
@@ -106,6 +108,7 @@ static void send(struct node *node, node_id to, const struct wire_digest *digest
     buf_done(&frame);
 }
 
+/* Answers the leader's question with this replica's state `own` at that index. NULL answers "unknown". */
 static void send_answer(struct group *group, node_id to, const struct wire_digest *question,
                         const struct row_applied *own)
 {
@@ -127,6 +130,8 @@ void digest_applied(struct group *group, const struct row_applied *state)
     ring_add(&comparison->recent, state);
     if (state->index % NODE_DIGEST_STRIDE == 0)
         ring_add(&comparison->strides, state);
+
+    /* Answer the leader's question if it has waited for this index. */
     struct wire_digest pending = comparison->pending;
     if (pending.index != 0 && state->index >= pending.index) {
         comparison->pending.index = 0;
@@ -140,6 +145,8 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     const struct comparison *comparison = checks_of(group)->comparison;
     if (group_is_alone(group))
         return to;
+
+    /* Round `from` up to the next multiple of the stride. */
     raft_index stride = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
     raft_index pause = MIN(stride, to);
     if (comparison != NULL && comparison->pending.index >= from && comparison->pending.index < pause)
@@ -181,10 +188,14 @@ static void count_catchup_by_log(struct group *group, struct answer *answer, con
     struct node *node = group->node;
     uint64_t lag = last - peer->match;
     answer->was_behind |= (!peer->active && lag > 0) || lag > node->options.replica_lag_threshold;
+
+    /* A member that is up to date begins its next catch-up without an install. */
     if (!answer->was_behind && lag == 0)
         answer->had_install = false;
+
     if (!answer->was_behind || peer->state != RAFT_REPLICATE || !peer->active || lag > 0)
         return;
+
     if (!answer->had_install) {
         atomic_fetch_add_explicit(&node->stats.catchups[NODE_BY_LOG][NODE_WHY_BEHIND], 1, memory_order_relaxed);
         log_info("node", "catch-up ended: the log was enough", "slot=%u peer=%" PRIu64 " mode=log match=%" PRIu64,
@@ -203,6 +214,7 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         const struct answer *known = find_answer(comparison, status->peers[i].peer);
         members[count] = known == NULL ? (struct answer){.peer = status->peers[i].peer} : *known;
         struct answer *answer = &members[count++];
+
         answer->is_voter = raft_is_voter(group->raft, answer->peer);
         answer->has_answered = answer->is_repair_ordered = answer->is_replaced = false;
         count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
@@ -210,11 +222,14 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         if (++answer->silent > NODE_DIGEST_ROUNDS || is_away)
             answer->checked = NODE_UNCHECKED;
     }
+
     memcpy(comparison->answers, members, count * sizeof(members[0]));
     comparison->answers_count = count;
     comparison->is_voter = raft_is_voter(group->raft, status->self);
 }
 
+/* Whether a majority of the voters has this digest in the current round. The leader counts with the digest that it
+ * has sent. */
 static bool has_majority(const struct comparison *comparison, struct hash128 digest)
 {
     uint32_t voters = comparison->is_voter;
@@ -244,7 +259,7 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
     return false;
 }
 
-/* Ends the round: if digests differ and none has a majority, appends are refused from now on. */
+/* Ends the round: if digests differ and none has a majority, the slot refuses appends until one has. */
 static void detect_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
@@ -255,8 +270,10 @@ static void detect_split(struct group *group)
         const struct answer *answer = &comparison->answers[i];
         is_split |= answer->has_answered && !hash128_is_equal(answer->digest, comparison->sent.digest);
     }
+
     if (!is_split || find_majority(comparison, &right) || group->is_undecided)
         return;
+
     group->is_undecided = true;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
                 "slot %u: replicas differ at index %" PRIu64 " and no state has a majority", group->slot,
@@ -272,20 +289,25 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     struct node *node = group->node;
     if (group->role != RAFT_LEADER || group_is_alone(group) || group->applied == 0)
         return false;
+
     struct comparison *comparison = comparison_of(group);
     struct raft_status status;
     raft_status(group->raft, &status);
     struct row_applied own;
     store_last_applied(node->store, group->slot, &own);
+
+    /* Results of an earlier term are out of date. */
     if (comparison->term != status.term) {
         comparison->answers_count = 0;
         comparison->sent.index = 0;
         comparison->self_checked = NODE_UNCHECKED;
         group->is_undecided = false;
     }
+
     detect_split(group);
     begin_answers(group, &status);
     comparison->term = status.term;
+
     /* Prefer the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already. Replicas that are
      * ahead have recorded it, and replicas that are behind will stop at it. */
     const struct digest_ring *strides = &comparison->strides;
@@ -293,6 +315,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
         own = newest->index > comparison->sent.index ? *newest : own;
     }
+
     comparison->sent = own;
     comparison->is_quarantined = false;
     *ret = (struct wire_digest){
@@ -306,12 +329,15 @@ void digest_second(struct node *node)
     uint32_t most = MIN(node->groups_count, NODE_DIGEST_GROUPS);
     struct wire_digest *digests = arena_alloc(&node->scratch, most * sizeof(*digests));
     uint32_t count = 0;
+
+    /* The slots take turns. One frame carries all questions of this second. */
     for (uint32_t i = 0; i < most && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->digest_at];
         checks->digest_at = (checks->digest_at + 1) % node->groups_count;
         count += begin_round(group, &digests[count]);
         group_touch(group);
     }
+
     for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
         if (node->peers[p].member.id != node->options.id)
             send(node, node->peers[p].member.id, digests, count);
@@ -331,6 +357,7 @@ static void quarantine_member(struct group *group, struct answer *answer, raft_i
         log_error("node", "a replica has diverged from the majority: replacing it with a full copy",
                   "slot=%u peer=%" PRIu64 " index=%" PRIu64, group->slot, answer->peer, index);
     }
+
     struct wire_digest verdict = {.slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
     send(node, answer->peer, &verdict, 1);
     (void)sender_order(group, answer->peer, NODE_WHY_DIVERGED); /* BUSY: the next round tries again */
@@ -353,6 +380,7 @@ static void quarantine(struct group *group)
     group_touch(group);
 }
 
+/* Quarantines the leader's own replica, whose digest at `index` differs from the majority's. */
 static void quarantine_self(struct group *group, raft_index index)
 {
     assert(group->role == RAFT_LEADER);
@@ -383,19 +411,24 @@ void digest_member_is_wrong(struct group *group, node_id member, raft_index inde
     struct wire_digest unused;
     if (answer == NULL && begin_round(group, &unused)) /* this node has just become leader */
         answer = find_answer(comparison_of(group), member);
+
     if (member == group->node->options.id)
         quarantine_self(group, index);
     else if (answer != NULL) /* NULL: the member has left the slot */
         quarantine_member(group, answer, index, right);
 }
 
+/* Judges the round with the answers so far, once a digest has a majority. Quarantines the replicas that differ. */
 static void compare(struct group *group)
 {
     struct comparison *comparison = comparison_of(group);
     struct hash128 right = {0};
     if (!find_majority(comparison, &right))
         return;
+
     group->is_undecided = false;
+
+    /* The leader itself is wrong. The next leader orders its install. */
     if (!hash128_is_equal(comparison->sent.digest, right)) {
         if (!comparison->is_quarantined) {
             comparison->is_quarantined = true;
@@ -403,6 +436,7 @@ static void compare(struct group *group)
         }
         return;
     }
+
     comparison->self_checked = NODE_CHECKED_OK;
     comparison->self_index = comparison->sent.index;
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
@@ -431,6 +465,7 @@ static bool receive_quarantined(struct group *group, struct answer *answer, cons
     const struct row_applied *sent = &comparison_of(group)->sent;
     if (!hash128_is_equal(digest->digest, inverse_of(sent->digest)))
         return false;
+
     STAT_ADD(group->node, digests_different_total, 1);
     answer->index = digest->index;
     answer->silent = 0;
@@ -440,6 +475,7 @@ static bool receive_quarantined(struct group *group, struct answer *answer, cons
     return true;
 }
 
+/* Records a follower's answer to the question of the current round. */
 static void receive_answer(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct node *node = group->node;
@@ -450,12 +486,14 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
         return; /* it answers an earlier comparison */
     if (answer == NULL || answer->has_answered || answer->is_replaced)
         return;
+
     if (digest->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;
     }
     if (receive_quarantined(group, answer, digest))
         return;
+
     bool is_equal = hash128_is_equal(digest->digest, comparison->sent.digest);
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
@@ -479,6 +517,7 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
                     check_disagrees(group, digest->index, digest->digest);
     if (group->leader != from || !is_other || group->state == REPLICA_INSTALLING)
         return;
+
     if (!atomic_load(&group->is_diverged)) {
         log_error("node",
                   "this replica has diverged from the majority: it refuses requests until a full "
@@ -490,6 +529,7 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
     quarantine(group);
 }
 
+/* Answers the leader's question about this replica's digest at a log index. */
 static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct comparison *comparison = comparison_of(group);
@@ -501,6 +541,7 @@ static void receive_question(struct group *group, node_id from, const struct wir
         send_answer(group, from, digest, NULL);
         return;
     }
+
     if (atomic_load(&group->is_diverged)) {
         /* A quarantined replica's digest can be right although its rows are damaged. So it sends a wrong digest on
          * purpose, and each new leader learns of the quarantine. */
@@ -508,18 +549,25 @@ static void receive_question(struct group *group, node_id from, const struct wir
         send_answer(group, from, digest, &wrong);
         return;
     }
+
     const struct row_applied *own = find_state(comparison, digest->index);
     struct row_applied stored;
     store_last_applied(group->node->store, group->slot, &stored);
+
+    /* The ring lacks the current state if that was reached before a restart, or by an install. */
     if (own == NULL && digest->index == group->applied && stored.index == digest->index) {
-        digest_applied(group, &stored); /* this state was reached before a restart, or by an install */
+        digest_applied(group, &stored);
         own = &stored;
     }
+
+    /* The index is not yet handed to the disk thread, so a batch can end there (digest_pause). digest_applied then
+     * answers. */
     if (own == NULL && digest->index > group->applying) {
         comparison->pending = *digest;
         comparison->pending_from = from;
         return;
     }
+
     send_answer(group, from, digest, own);
 }
 
