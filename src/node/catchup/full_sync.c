@@ -17,8 +17,9 @@ void full_sync_call(struct group *group, struct node_call *call)
 
     struct raft_status status;
     raft_status(group->raft, &status);
-    bool is_member = group_find_progress(&status, call->full_sync.node) != NULL;
-    enum err err = is_member ? sender_order(group, call->full_sync.node, NODE_WHY_OPERATOR) : ERR_NOT_FOUND;
+    enum err err = ERR_NOT_FOUND;
+    if (group_find_progress(&status, call->full_sync.node) != NULL)
+        err = sender_order(group, call->full_sync.node, NODE_WHY_OPERATOR);
     if (err == OK) {
         group_touch(group);
         log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS, group->slot,

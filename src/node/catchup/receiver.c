@@ -29,7 +29,10 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-enum { DAMAGED_MAX = 5 }; /* the install fails after more damaged chunks than this in a row */
+enum {
+    DAMAGED_MAX = 5, /* the install fails after more damaged chunks than this in a row */
+    LOG_EVERY_MS = 5000
+};
 
 static const char *mode_of(const struct raft_install *install)
 {
@@ -53,7 +56,7 @@ struct chunk_reads {
 struct sink_op {
     struct disk_task task;
     struct group *group;
-    uint8_t kind; /* enum sink_kind */
+    enum sink_kind kind;
     uint64_t session;
     struct msg_sink **sink;       /* catchup->sink of the slot */
     struct raft_install install;  /* BEGIN */
@@ -139,14 +142,15 @@ static enum err sink_rows(struct sink_op *op)
         return why_set(&op->why, ERR_DISK_FULL, "the copy would leave less than storage.hard_free_bytes free");
 
     enum err err = chunk_decode(blob_bytes(op->body), &chunk, &op->why);
-    err = err == OK ? msg_sink_rows(*op->sink, &chunk.rows, &op->why) : err;
+    if (err == OK)
+        err = msg_sink_rows(*op->sink, &chunk.rows, &op->why);
     FAILPOINT("receiver.wrote");
     return err;
 }
 
 static enum err sink_do(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
-    switch ((enum sink_kind)op->kind) {
+    switch (op->kind) {
     case SINK_BEGIN:
         return sink_begin(node, op, batch);
     case SINK_RESUME:
@@ -250,7 +254,7 @@ static void receiver_fetch(struct group *group)
 static void receiver_refuse(struct group *group, const struct chunk *chunk, node_id from, const char *why)
 {
     STAT_ADD(group->node, refused_chunks_total, 1);
-    log_every(5000, LOG_LEVEL_WARN, "node", "refused a chunk of a catch-up",
+    log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "refused a chunk of a catch-up",
               "slot=%u peer=%" PRIu64 " session=%" PRIx64 " term=%" PRIu64 " why=%s", group->slot, from, chunk->session,
               chunk->term, LOG_QUOTED(why));
 }
@@ -374,11 +378,15 @@ bool receiver_is_idle(const struct group *group)
 static void receiver_try_finish(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
-    if (!receiver->has_end || receiver->ops > 0 || receiver->is_finishing || receiver->end.number != receiver->written)
+    if (!receiver->has_end || receiver->is_finishing)
+        return;
+    bool is_all_written = receiver->ops == 0 && receiver->end.number == receiver->written;
+    if (!is_all_written)
         return;
 
     receiver->is_finishing = true;
-    receiver_op(group, SINK_FINISH)->end = receiver->end;
+    struct sink_op *op = receiver_op(group, SINK_FINISH);
+    op->end = receiver->end;
 }
 
 static void chunk_reads_run(struct node_background_job *job)
@@ -462,11 +470,18 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
     receiver_try_finish(group);
 }
 
+/* Whether an install is running, its marker is stored, and its sender has not ended it. */
+static bool is_receiving(const struct group *group)
+{
+    const struct receiver *receiver = &catchup_of(group)->receiver;
+    return group->state == REPLICA_INSTALLING && receiver->is_ready && !receiver->is_stopped;
+}
+
 /* Whether the chunk belongs to the install that the Raft core has accepted. */
 static bool is_expected(struct group *group, const struct chunk *chunk, node_id from)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
-    if (group->state != REPLICA_INSTALLING || !receiver->is_ready || receiver->is_stopped)
+    if (!is_receiving(group))
         return false;
     return chunk->session == receiver->install.session && chunk->term == receiver->term &&
            chunk->term == raft_current_term(group->raft) && from == receiver->from;
@@ -528,15 +543,19 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
         STAT_ADD(group->node, refused_chunks_total, 1);
-        log_every(5000, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again", "slot=%u error=%s detail=%s",
-                  group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again",
+                  "slot=%u error=%s detail=%s", group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
         receiver->has_end = false;
 
         /* Expect the failed chunk again, once no later one is queued. receiver_tick fetches it. */
         if (receiver->ops == 0)
             receiver->wanted = receiver->written;
-        if (op->err == ERR_CORRUPT && ++receiver->damaged > DAMAGED_MAX)
-            receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
+
+        if (op->err == ERR_CORRUPT) {
+            receiver->damaged++;
+            if (receiver->damaged > DAMAGED_MAX)
+                receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
+        }
         return;
     }
 
@@ -593,7 +612,7 @@ static void receiver_reported(struct group *group, struct sink_op *op)
         return; /* another install has started meanwhile */
 
     receiver->ops--;
-    switch ((enum sink_kind)op->kind) {
+    switch (op->kind) {
     case SINK_BEGIN:
     case SINK_RESUME:
         receiver_began(group, op);
@@ -683,12 +702,12 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     receiver->last = NULL;
     assert(batch != NULL);
     receiver_reset_log(group, batch);
-    store_put_hard_state(batch, group->slot, &(struct raftlog_state){update->term, update->vote, update->commit});
+    struct raftlog_state hard = {update->term, update->vote, update->commit};
+    store_put_hard_state(batch, group->slot, &hard);
 
     /* The batch of the next disk job may already hold an older term, vote and commit index. It is written after
      * `batch`, and would overwrite the new values. So put them there too. */
-    store_put_hard_state(disk_batch(node), group->slot,
-                         &(struct raftlog_state){update->term, update->vote, update->commit});
+    store_put_hard_state(disk_batch(node), group->slot, &hard);
 
     /* Remove the stored quarantine, unless the replica is still quarantined. That can be so only after a delta: a
      * full install has ended the quarantine in the core. */
@@ -744,16 +763,20 @@ void receiver_tick(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct receiver *receiver = &catchup_of(group)->receiver;
-        if (group->state != REPLICA_INSTALLING || !receiver->is_ready || receiver->is_stopped ||
-            receiver->is_finishing || receiver->ops > 0) {
+        if (!is_receiving(group))
             continue;
-        }
+        if (receiver->is_finishing || receiver->ops > 0) /* it waits for the disk, not for the sender */
+            continue;
 
         if (raft_current_term(group->raft) != receiver->term) {
             receiver->is_stopped = true; /* the sender is no longer the leader */
             return_credits(group);
-        } else if (node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS &&
-                   node->now_ms - receiver->fetched_ms >= NODE_CATCHUP_REFETCH_MS) {
+            continue;
+        }
+
+        bool is_stalled = node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS;
+        bool has_just_fetched = node->now_ms - receiver->fetched_ms < NODE_CATCHUP_REFETCH_MS;
+        if (is_stalled && !has_just_fetched) {
             receiver->wanted = receiver->written;
             receiver->has_end = false;
             receiver_fetch(group);

@@ -41,8 +41,8 @@ struct session {
     struct list link; /* in catchup->sessions */
     struct group *group;
     node_id peer;
-    uint8_t state;  /* enum session_state */
-    uint8_t reason; /* enum node_catchup_reason */
+    enum session_state state;
+    enum node_catchup_reason reason;
     raft_term term;
     raft_index applied; /* the peer's applied index when the session began */
     bool is_ordered;    /* the Raft core demands a full install, see sender_order */
@@ -234,11 +234,15 @@ void sender_check(struct group *group)
             continue;
 
         const struct raft_progress_status *peer = group_find_progress(&status, session->peer);
-        if (status.term != session->term || peer == NULL)
+        if (status.term != session->term || peer == NULL) {
             session_fail(session, ERR_NOT_LEADER, "the term changed, or the peer left the slot");
-        else if (session->state == SESSION_OPENING || peer->install_session == session->install.session)
             continue;
-        else if (peer->match >= session->install.target.index)
+        }
+
+        /* The session goes on while the core tracks it. After that, the peer's match index shows the result. */
+        if (session->state == SESSION_OPENING || peer->install_session == session->install.session)
+            continue;
+        if (peer->match >= session->install.target.index)
             session_succeed(session);
         else
             session_fail(session, ERR_CONFLICT, "the peer refused it, or had another state at its end");
@@ -310,17 +314,27 @@ static enum err session_config(struct session *session, struct why *why)
     struct group *group = session->group;
     struct raft_install *install = &session->install;
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
-    enum err bad = ERR_NOT_FOUND;
+    enum err config_err = ERR_NOT_FOUND;
     while (store_iter_next(iter)) {
         struct raft_pos pos = {.index = store_iter_seq(iter)};
         struct bytes encoded = store_iter_config(iter, &pos.term);
         if (pos.index <= install->target.index) {
-            bad = wire_config_decode(encoded, &install->config, why);
+            config_err = wire_config_decode(encoded, &install->config, why);
             install->config_pos = pos;
         }
     }
     enum err err = store_iter_done(iter);
-    return err != OK ? err : bad;
+    return err != OK ? err : config_err;
+}
+
+/* Returns a new session id, made of the node's id, its start counter, and a count of its sessions. The id must be
+ * unique across nodes and restarts, because the peer stores it in its install marker, which can outlive this leader. */
+static uint64_t next_session_id(struct node *node)
+{
+    node->catchup->started++;
+    uint64_t counter = node->catchup->started & ((1u << SESSION_COUNTER_BITS) - 1);
+    uint64_t boot = store_identity(node->store)->boot & ((1u << SESSION_BOOT_BITS) - 1);
+    return node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
 }
 
 /* Passes the install to the Raft core, which offers it to the peer. Returns false if the install cannot be offered, or
@@ -330,12 +344,8 @@ static bool session_offer(struct session *session)
     struct group *group = session->group;
     struct node *node = group->node;
     assert(group->role == RAFT_LEADER && session->term == raft_current_term(group->raft));
-    uint64_t counter = ++node->catchup->started & ((1u << SESSION_COUNTER_BITS) - 1);
-    uint64_t boot = store_identity(node->store)->boot & ((1u << SESSION_BOOT_BITS) - 1);
-    /* The session id must be unique across nodes and restarts, because the peer stores the id in its install marker,
-     * which can outlive this leader. */
-    session->install.session =
-        node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
+
+    session->install.session = next_session_id(node);
     session->install.target = (struct raft_pos){session->info.applied_term, session->info.applied_index};
 
     struct why why = {0};
@@ -399,7 +409,7 @@ static void open_done(struct node_background_job *job)
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms;
 
-    /* If sender_order has not asked for the full install, the core has, because the peer refused an earlier one. */
+    /* If sender_order has not asked for the full install, the core has, because a delta has failed at the peer. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_ours = catchup->ordered_peer == session->peer;
@@ -437,8 +447,11 @@ static bool peer_is_silent(struct group *group, node_id peer)
     for (uint32_t i = 0; i < group->node->peers_count; i++)
         if (group->node->peers[i].member.id == peer && group->node->peers[i].lost)
             return true;
-    return progress == NULL || !progress->active ||
-           progress->silent_ticks * (uint64_t)group->node->options.tick_ms > NODE_PEER_SILENT_MS;
+
+    if (progress == NULL || !progress->active)
+        return true;
+    uint64_t silent_ms = progress->silent_ticks * (uint64_t)group->node->options.tick_ms;
+    return silent_ms > NODE_PEER_SILENT_MS;
 }
 
 /* Queues the peer's install until another session has ended. Without the queue, the install would have to wait until
@@ -476,10 +489,13 @@ void sender_run(struct node *node)
 void sender_need(struct group *group, const struct raft_need *need)
 {
     struct node *node = group->node;
-    if (!may_send(group) || session_find(node, group->slot, need->peer) != NULL || node->is_ending ||
-        peer_is_silent(group, need->peer)) { /* the core requests the install again later */
+    if (!may_send(group) || node->is_ending)
         return;
-    }
+
+    /* Dropping the request is harmless, because the core repeats it later. */
+    bool has_session = session_find(node, group->slot, need->peer) != NULL;
+    if (has_session || peer_is_silent(group, need->peer))
+        return;
 
     if (!can_start_session(node)) {
         queue_need(group, need);
@@ -508,7 +524,7 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
     enum err err = raft_order_install(group->raft, peer);
     if (err == OK) {
         catchup_of(group)->ordered_peer = peer;
-        catchup_of(group)->ordered_reason = (uint8_t)reason;
+        catchup_of(group)->ordered_reason = reason;
         group_dirty(group);
     }
     return err;
@@ -605,8 +621,11 @@ static void session_pump(struct session *session)
         buf_append_bytes(&session->cursor, buf_bytes(&session->rewind_cursor));
     }
 
-    /* Wait at the end, without credits from the peer, or at the rate limit. */
-    if (session->is_done || session->next >= session->limit || node->catchup->tokens <= 0 || node->is_ending)
+    if (session->is_done || node->is_ending)
+        return;
+    bool has_credit = session->next < session->limit;
+    bool is_within_rate = node->catchup->tokens > 0;
+    if (!has_credit || !is_within_rate)
         return;
 
     session->job.run = chunk_run;
@@ -646,7 +665,9 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
         return;
     }
 
-    if (is_again || fetch->number > session->next || (session->next == 0 && fetch->cursor.len != 0)) {
+    bool is_ahead = fetch->number > session->next;
+    bool starts_at_cursor = session->next == 0 && fetch->cursor.len != 0;
+    if (is_again || is_ahead || starts_at_cursor) {
         session->must_rewind = true;
         session->rewind_to = fetch->number;
         buf_clear(&session->rewind_cursor);
@@ -655,11 +676,17 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
     session_pump(session);
 }
 
+/* Whether the chunk belongs to this session, and the session has not ended. */
+static bool session_accepts(const struct session *session, const struct chunk *chunk)
+{
+    bool is_same = session->install.session == chunk->session && session->term == chunk->term;
+    return is_same && session->state != SESSION_ENDED;
+}
+
 void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 {
     struct session *session = session_find(node, chunk->slot, from);
-    if (session == NULL || session->install.session != chunk->session || session->term != chunk->term ||
-        session->state == SESSION_ENDED) {
+    if (session == NULL || !session_accepts(session, chunk)) {
         send_stop(node, from, chunk->slot, chunk->session, chunk->term, ERR_NOT_FOUND);
         return;
     }
@@ -733,8 +760,9 @@ raft_index sender_pin(const struct group *group)
     }
 
     const struct slot_catchup *catchup = catchup_of(group);
-    if (catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms && catchup->kept_from < pin)
-        pin = catchup->kept_from;
+    bool is_kept = catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms; /* see session_succeed */
+    if (is_kept)
+        pin = MIN(pin, catchup->kept_from);
     return pin;
 }
 
