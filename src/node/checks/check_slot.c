@@ -101,8 +101,8 @@ static void rows_run(struct node_background_job *job)
     check->pace = (struct pace){0};
 
     /* Empty the cache, so that the rows come from the disk. That slows down all other reads, so it is done rarely. */
-    if (checks->cache_cleared_us == 0 ||
-        check->began_us - checks->cache_cleared_us >= NODE_CHECK_UNCACHED_MS * 1000ull) {
+    uint64_t since_cleared_us = check->began_us - checks->cache_cleared_us;
+    if (checks->cache_cleared_us == 0 || since_cleared_us >= NODE_CHECK_UNCACHED_MS * 1000ull) {
         checks->cache_cleared_us = check->began_us;
         store_forget_cached(node->store);
     }
@@ -154,7 +154,9 @@ static const char *find_fault(const struct replica_check *check)
         return check->why.text;
     if (!check->found.is_consistent)
         return check->found.inconsistency;
-    return hash128_is_equal(check->found.stored, check->found.recomputed) ? NULL : "the rows do not match their digest";
+    if (!hash128_is_equal(check->found.stored, check->found.recomputed))
+        return "the rows do not match their digest";
+    return NULL;
 }
 
 /* Records the result of rows_run, and answers the calls that wait for it. */
@@ -190,12 +192,14 @@ static void rows_done(struct node_background_job *job)
     /* Damaged rows are reported with the stored digest, which is still right (step 3 at the top of the file). */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
-        if (call->check.index == check->index && has_result) {
-            answer(node, call, check->index, fault == NULL ? NODE_CHECKED_OK : NODE_DIVERGED,
-                   fault == NULL ? check->digest : check->found.stored, fault == NULL ? "" : fault);
-        } else if (call->check.index == check->index) {
+        if (call->check.index != check->index)
+            continue;
+        if (!has_result)
             answer_unchecked(node, call, err_slug(check->err));
-        }
+        else if (fault == NULL)
+            answer(node, call, check->index, NODE_CHECKED_OK, check->digest, "");
+        else
+            answer(node, call, check->index, NODE_DIVERGED, check->found.stored, fault);
     }
 }
 
@@ -272,18 +276,22 @@ void check_slot_second(struct group *group)
     /* Stop reading if no call waits for the result any more. */
     if (check->is_running && !is_wanted(check))
         atomic_store(&check->must_end, true);
-    if (!check->is_running && check->snapshot != NULL && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
+    bool is_unused = !check->is_running && check->snapshot != NULL;
+    if (is_unused && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
 
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
-        bool is_read = check->snapshot != NULL && call->check.index == check->index;
-        const char *reason = is_read ? NULL : why_unchecked(group);
+        bool has_snapshot = check->snapshot != NULL && call->check.index == check->index;
+        if (has_snapshot)
+            continue;
+
+        const char *reason = why_unchecked(group);
         if (reason != NULL)
             answer_unchecked(node, call, reason);
-        else if (!is_read && group->applied >= call->check.index)
+        else if (group->applied >= call->check.index) /* the CHECK command is applied, but its snapshot is gone */
             answer_unchecked(node, call, check->is_running ? "busy" : "restarted");
-        else if (!is_read && node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
+        else if (node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
             answer_unchecked(node, call, "behind");
     }
 }
@@ -347,8 +355,8 @@ static bool find_right(const struct group *group, const struct node_admin *admin
 {
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
-        if (item->checked == NODE_CHECKED_OK && raft_is_voter(group->raft, item->node) &&
-            has_majority(group, admin, item->digest)) {
+        bool is_intact_voter = item->checked == NODE_CHECKED_OK && raft_is_voter(group->raft, item->node);
+        if (is_intact_voter && has_majority(group, admin, item->digest)) {
             *ret = item->digest;
             return true;
         }

@@ -42,8 +42,10 @@ static bool hand_over(struct group *group)
 
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (status.transferring || group->node->now_ms < checks->hand_over_ms)
-        return status.transferring;
+    if (status.transferring)
+        return true;
+    if (group->node->now_ms < checks->hand_over_ms)
+        return false;
 
     checks->hand_over_ms = group->node->now_ms + NODE_RECHECK_MS;
     node_id to = route_successor(group);
@@ -71,6 +73,17 @@ static void note_check(struct group *group, const char *job)
     log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s", group->slot, job);
 }
 
+/* Whether a check could lead to a repair of the replica's damaged row. */
+static bool can_check_help(const struct group *group)
+{
+    /* The rows are being replaced or removed, or are known to be wrong already. */
+    if (!replica_is_complete(group) || atomic_load(&group->is_diverged))
+        return false;
+
+    /* No other node has the rows, or no install can repair the damage. */
+    return !group_is_alone(group) && !group->node->has_damaged_table;
+}
+
 /* Starts a check of the slot if a damaged row was found, unless a check cannot help now or ran recently. */
 static void check_if_damaged(struct group *group)
 {
@@ -79,9 +92,7 @@ static void check_if_damaged(struct group *group)
     if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed))
         return;
 
-    bool needs_check = replica_is_complete(group) && !atomic_load(&group->is_diverged) && !group_is_alone(group) &&
-                       !was_checked(group) && !node->has_damaged_table;
-    if (needs_check) {
+    if (can_check_help(group) && !was_checked(group)) {
         char job[NODE_JOB_ID_BYTES];
         if (hand_over(group) || node_start_check(node, group->slot, job, NULL) != OK)
             return; /* retried in a second */

@@ -31,15 +31,15 @@
 struct answer {
     node_id peer;
     bool is_voter;
-    bool has_answered;      /* the member has sent a digest in this round */
-    bool is_repair_ordered; /* the member was quarantined in this round */
-    struct hash128 digest;  /* valid if has_answered */
-    uint32_t silent;        /* rounds without an answer */
-    uint8_t checked;        /* enum node_checked */
-    raft_index index;       /* log index of the last answer */
-    bool was_behind;        /* the member was down or far behind, and has not caught up yet */
-    bool had_install;       /* an install is part of the member's current catch-up */
-    bool is_replaced;       /* an install began in this round, so an answer may describe the old rows */
+    bool has_answered;         /* the member has sent a digest in this round */
+    bool is_repair_ordered;    /* the member was quarantined in this round */
+    struct hash128 digest;     /* valid if has_answered */
+    uint32_t silent;           /* rounds without an answer */
+    enum node_checked checked; /* the member's last result */
+    raft_index index;          /* log index of the last answer */
+    bool was_behind;           /* the member was down or far behind, and has not caught up yet */
+    bool had_install;          /* an install is part of the member's current catch-up */
+    bool is_replaced;          /* an install began in this round, so an answer may describe the old rows */
 };
 
 /* The last states (log index and digest) that this replica has reached by applying entries. */
@@ -61,8 +61,8 @@ struct comparison {
     raft_term term;          /* of this round */
     struct answer answers[RAFT_MEMBERS_MAX * 2];
     uint32_t answers_count;
-    bool is_voter;        /* whether this replica is a voter */
-    uint8_t self_checked; /* enum node_checked */
+    bool is_voter;                  /* whether this replica is a voter */
+    enum node_checked self_checked; /* this replica's last result, at self_index */
     raft_index self_index;
     bool is_quarantined; /* the leader found itself in the minority in this round */
 };
@@ -80,7 +80,8 @@ static void ring_add(struct digest_ring *ring, const struct row_applied *state)
 {
     ring->states[ring->at] = *state;
     ring->at = (ring->at + 1) % NODE_DIGESTS_KEPT;
-    ring->count += ring->count < NODE_DIGESTS_KEPT;
+    if (ring->count < NODE_DIGESTS_KEPT)
+        ring->count++;
 }
 
 static const struct row_applied *ring_find(const struct digest_ring *ring, raft_index index)
@@ -149,8 +150,10 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     /* Round `from` up to the next multiple of the stride. */
     raft_index stride = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
     raft_index pause = MIN(stride, to);
-    if (comparison != NULL && comparison->pending.index >= from && comparison->pending.index < pause)
-        pause = comparison->pending.index;
+
+    /* Stop earlier if the leader's question waits for an index in this batch. */
+    if (comparison != NULL && comparison->pending.index >= from)
+        pause = MIN(pause, comparison->pending.index);
     return pause;
 }
 
@@ -187,13 +190,16 @@ static void count_catchup_by_log(struct group *group, struct answer *answer, con
 {
     struct node *node = group->node;
     uint64_t lag = last - peer->match;
-    answer->was_behind |= (!peer->active && lag > 0) || lag > node->options.replica_lag_threshold;
+    bool misses_entries = !peer->active && lag > 0;
+    if (misses_entries || lag > node->options.replica_lag_threshold)
+        answer->was_behind = true;
 
     /* A member that is up to date begins its next catch-up without an install. */
     if (!answer->was_behind && lag == 0)
         answer->had_install = false;
 
-    if (!answer->was_behind || peer->state != RAFT_REPLICATE || !peer->active || lag > 0)
+    bool is_up_to_date = peer->state == RAFT_REPLICATE && peer->active && lag == 0;
+    if (!answer->was_behind || !is_up_to_date)
         return;
 
     if (!answer->had_install) {
@@ -219,7 +225,8 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         answer->has_answered = answer->is_repair_ordered = answer->is_replaced = false;
         count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        if (++answer->silent > NODE_DIGEST_ROUNDS || is_away)
+        answer->silent++;
+        if (answer->silent > NODE_DIGEST_ROUNDS || is_away)
             answer->checked = NODE_UNCHECKED;
     }
 
@@ -313,7 +320,8 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     const struct digest_ring *strides = &comparison->strides;
     if (strides->count > 0) {
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
-        own = newest->index > comparison->sent.index ? *newest : own;
+        if (newest->index > comparison->sent.index)
+            own = *newest;
     }
 
     comparison->sent = own;
@@ -334,7 +342,8 @@ void digest_second(struct node *node)
     for (uint32_t i = 0; i < most && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->digest_at];
         checks->digest_at = (checks->digest_at + 1) % node->groups_count;
-        count += begin_round(group, &digests[count]);
+        if (begin_round(group, &digests[count]))
+            count++;
         group_touch(group);
     }
 
@@ -513,9 +522,11 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
 {
     const struct comparison *comparison = checks_of(group)->comparison;
     const struct row_applied *own = comparison == NULL ? NULL : find_state(comparison, digest->index);
-    bool is_other = (own != NULL && !hash128_is_equal(own->digest, digest->digest)) ||
-                    check_disagrees(group, digest->index, digest->digest);
-    if (group->leader != from || !is_other || group->state == REPLICA_INSTALLING)
+    bool has_other_digest = own != NULL && !hash128_is_equal(own->digest, digest->digest);
+    bool is_confirmed = has_other_digest || check_disagrees(group, digest->index, digest->digest);
+    if (group->leader != from || !is_confirmed)
+        return;
+    if (group->state == REPLICA_INSTALLING) /* the wrong rows are being replaced already */
         return;
 
     if (!atomic_load(&group->is_diverged)) {
@@ -596,11 +607,11 @@ enum node_checked digest_checked(const struct group *group, node_id peer, raft_i
         return NODE_UNCHECKED;
     if (peer == group->node->options.id) {
         *ret_index = comparison->self_index;
-        return (enum node_checked)comparison->self_checked;
+        return comparison->self_checked;
     }
     const struct answer *answer = find_answer(comparison, peer);
     if (answer == NULL)
         return NODE_UNCHECKED;
     *ret_index = answer->index;
-    return (enum node_checked)answer->checked;
+    return answer->checked;
 }
