@@ -2,6 +2,7 @@
 /* Reads the cluster time (clock.h). */
 #include "node/state/node_state.h"
 
+/* Returns the boot clock plus offset_ms, or 0 if that is negative. So TIME_NO_OFFSET gives 0. */
 static uint64_t at_offset(const struct node *node, int64_t offset_ms)
 {
     int64_t now_ms = (int64_t)node->world.boot_ms(node->world.arg) + offset_ms;

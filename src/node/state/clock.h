@@ -10,12 +10,13 @@
 
 #define TIME_NO_OFFSET INT64_MIN
 
-/* An offset is a Unix time minus the boot clock of this node. Any thread may read the atomic members. */
+/* The cluster time, as an offset: a Unix time minus the boot clock of this node (world.boot_ms, which never jumps).
+ * Any thread may read the atomic members. */
 struct node_clock {
     atomic_int_fast64_t offset_ms;
     atomic_int_fast64_t expiry_offset_ms; /* offset_ms while data may expire, else TIME_NO_OFFSET */
-    atomic_bool is_known;
-    bool is_lacking;
+    atomic_bool is_known;                 /* see time_is_known */
+    bool is_lacking;                      /* see time_is_lacking */
 };
 
 /* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has

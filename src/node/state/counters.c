@@ -5,9 +5,11 @@
 
 void stat_observe(struct stat_histogram *histogram, uint64_t us)
 {
+    /* Bucket i counts durations up to 16 * 2^i microseconds. The last bucket also counts all longer ones. */
     unsigned bucket = 0;
     while (bucket < NODE_HISTOGRAM_BUCKETS - 1 && us > (16ull << bucket))
         bucket++;
+
     atomic_fetch_add_explicit(&histogram->buckets[bucket], 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&histogram->count, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&histogram->sum_us, us, memory_order_relaxed);

@@ -23,10 +23,11 @@ struct stats {
 #undef X
     atomic_uint_fast64_t catchups[NODE_CATCHUP_MODES][NODE_CATCHUP_REASONS];
 };
+
 #define STAT_ADD(node, name, n) atomic_fetch_add_explicit(&(node)->stats.name, (uint64_t)(n), memory_order_relaxed)
 void stat_observe(struct stat_histogram *histogram, uint64_t us);
-/* Count the effects of an applied command. Appended messages count only on the leader, so once per cluster; deletes
- * count on every node. */
+/* These functions count the effects of an applied command. Appended messages count only on the leader, so once per
+ * cluster. Deletes count on every node. */
 void stats_appends(struct node *node, const struct msg_result *result);
 void stats_deletes(struct node *node, const struct msg_result *result);
 

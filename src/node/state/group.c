@@ -43,8 +43,11 @@ bool group_is_quarantined(const struct group *group)
 static bool has_amnesia(const struct raft *raft)
 {
     struct raft_status status;
-    if (raft_is_fit(raft)) /* this runs for each packet, and raft_status is slower */
+
+    /* This function runs for each packet, so it avoids the slower raft_status in the usual case. */
+    if (raft_is_fit(raft))
         return false;
+
     raft_status(raft, &status);
     return status.amnesia;
 }
@@ -78,10 +81,13 @@ void group_hold(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->wait_seq > group->durable_seq);
     assert(packet->entries == NULL);
+
+    /* Dropping the packet is safe, because Raft tolerates lost packets. */
     if (group->held_count == NODE_HELD_MAX) {
         STAT_ADD(group->node, packets_dropped_total, 1);
         return;
     }
+
     struct held *held = alloc(sizeof(*held));
     held->packet = *packet;
     list_append(&group->held, &held->link);
@@ -101,10 +107,12 @@ void group_done(struct group *group)
         list_remove(item);
         free(CONTAINER_OF(item, struct held, link));
     }
+
     group_release_payloads(group);
     free(group->payloads);
     free(group->config_rows);
     tail_done(&group->tail);
+
     raft_free(group->raft);
     group->raft = NULL;
 }
@@ -113,6 +121,7 @@ void group_set_voters(struct group *group, const struct raft_config *config)
 {
     bool is_only_voter =
         config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
+
     if (!is_only_voter)
         group->reliance = RELIANCE_SHARED;
     else if (config->learners_count == 0 && config->learners_next_count == 0)
@@ -141,6 +150,8 @@ uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX]
                  {config->voters_old, config->voters_old_count},
                  {config->learners, config->learners_count},
                  {config->learners_next, config->learners_next_count}};
+
+    /* During a change of the configuration, a node can be in several of these lists. */
     uint8_t count = 0;
     for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
         for (uint8_t i = 0; i < parts[p].count; i++)

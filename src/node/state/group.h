@@ -55,7 +55,8 @@ struct group {
     /* After a restart, the log is applied again. The node is ready when this index is applied. It decreases if the end
      * of the log is replaced. */
     raft_index last_at_start;
-    /* On a leader that sweeps the slot (upkeep/sender_sweep.c): no later entry is a DELETE_JOB or a FORGET. */
+    /* Valid on a leader that sweeps the slot (upkeep/sender_sweep.c): no entry after this log index is a DELETE_JOB
+     * or a FORGET, which remove names. */
     raft_index last_name_removal;
     /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
      * meanwhile */
@@ -75,7 +76,8 @@ struct group {
     /* The last entry that was given to the disk thread, and the last applied one */
     raft_index applying, applied;
     atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
-    /* The replica is current (calls/read.c) before this time, in world.boot_ms; 0: it never was. Any thread may read it */
+    /* The replica counts as up to date (calls/read.c) before this time of world.boot_ms; 0: it never was. Any thread
+     * may read it */
     atomic_uint_fast64_t current_until_ms;
 
     /* Set by members/. place: the voters that the member table assigns to the slot. reported_leader: the node that has
@@ -86,7 +88,8 @@ struct group {
     /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */
     enum raft_may_lead may_lead;
     uint32_t free_mb;
-    /* space.c: log index of the first entry that this follower has refused for lack of space; 0: none */
+    /* For a follower with a full disk (is_needed in space.c). refused: log index of the first entry that it has
+     * refused; 0: none. refused_ms: when it did. needed_until_ms: until then it accepts entries after all. */
     raft_index refused;
     uint64_t refused_ms, needed_until_ms;
 
@@ -147,6 +150,8 @@ void group_keep_payload(struct group *group, struct blob *payload);
 void group_release_payloads(struct group *group);
 /* Keeps a copy of the packet until the write that it depends on is durable. Drops it if NODE_HELD_MAX packets wait. */
 void group_hold(struct group *group, const struct raft_packet *packet);
+
+/* Appends to config_rows the log index of a configuration that is stored on disk. */
 void group_add_config_row(struct group *group, raft_index index);
 /* Returns the leader's replication progress for a member, or NULL if there is no such member. Points into status. */
 const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id);

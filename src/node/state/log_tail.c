@@ -31,8 +31,11 @@ static void tail_grow(struct log_tail *tail)
 {
     uint32_t capacity = tail->capacity == 0 ? TAIL_FIRST_CAPACITY : tail->capacity * 2;
     struct tail_entry *ring = alloc_array(capacity, sizeof(*ring));
+
+    /* The place of an entry depends on the capacity, so the entries are moved one by one. */
     for (raft_index i = tail->first; i < tail->next; i++)
         ring[i & (capacity - 1)] = *tail_at(tail, i);
+
     free(tail->ring);
     tail->ring = ring;
     tail->capacity = capacity;
@@ -40,11 +43,14 @@ static void tail_grow(struct log_tail *tail)
 
 void tail_append(struct log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload)
 {
+    /* An empty tail can begin at any index. */
     if (tail->first == tail->next)
         tail->first = tail->next = index;
     assert(index == tail->next);
+
     if (tail->next - tail->first == tail->capacity)
         tail_grow(tail);
+
     struct tail_entry *entry = tail_at(tail, index);
     *entry = (struct tail_entry){term, payload == NULL ? NULL : blob_ref(payload), kind};
     tail->bytes += tail_entry_bytes(entry);
@@ -56,6 +62,7 @@ const struct tail_entry *tail_find(const struct log_tail *tail, raft_index index
     return index >= tail->first && index < tail->next ? tail_at(tail, index) : NULL;
 }
 
+/* Releases an entry. The caller adjusts `first` or `next`. */
 static void tail_drop(struct log_tail *tail, raft_index index)
 {
     struct tail_entry *entry = tail_at(tail, index);

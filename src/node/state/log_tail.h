@@ -11,7 +11,7 @@
 struct tail_entry {
     raft_term term;
     struct blob *payload; /* one reference; NULL: none */
-    uint8_t kind;
+    uint8_t kind;         /* enum raft_entry_kind */
 };
 
 /* Entries [first, next), without a gap. */
@@ -19,16 +19,16 @@ struct log_tail {
     struct tail_entry *ring; /* owned */
     uint32_t capacity;       /* a power of two, or 0 */
     raft_index first, next;
-    uint64_t bytes;
+    uint64_t bytes; /* the sum of tail_entry_bytes */
 };
 
 void tail_done(struct log_tail *tail);
 /* Takes its own reference to payload. index must be tail->next, unless the tail is empty. */
 void tail_append(struct log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
-const struct tail_entry *tail_find(const struct log_tail *tail,
-                                   raft_index index);       /* NULL: the entry is not in the tail */
+/* Returns NULL if the entry is not in the tail. */
+const struct tail_entry *tail_find(const struct log_tail *tail, raft_index index);
 void tail_truncate(struct log_tail *tail, raft_index from); /* removes entries >= from */
 void tail_evict(struct log_tail *tail, raft_index through); /* removes entries <= through */
-uint64_t tail_entry_bytes(const struct tail_entry *entry);
+uint64_t tail_entry_bytes(const struct tail_entry *entry);  /* the memory that the entry and its payload take */
 
 #endif

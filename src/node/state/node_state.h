@@ -53,7 +53,7 @@ struct node {
     atomic_bool draining;          /* node_drain was called: new calls are refused */
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
     atomic_bool has_damage;        /* is_damaged is set in at least one group */
-    atomic_bool purge_waits;       /* a purge waits for older snapshots to be closed. Written by erasure/ */
+    atomic_bool purge_waits;       /* a purge waits for older RocksDB snapshots to close. Set by erasure/ */
     atomic_bool read_failed;       /* the disk failed a read */
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
@@ -92,7 +92,7 @@ struct node {
     uint32_t peers_count;
     node_id removed[NODE_REMOVED_MAX]; /* nodes that were removed from the cluster */
     uint32_t removed_count;
-    /* members_may_be_former_replica, for calls/, which members/ depends on */
+    /* Points to members_may_be_former_replica, so that calls/ can use it, although members/ is a higher layer */
     bool (*may_be_former_replica)(const struct group *group, node_id id);
     uint64_t published_revision; /* revision of the member table */
     char published_identity[NODE_IDENTITY_SIZE];

@@ -39,6 +39,7 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
 
 uint32_t peers_count_wanted_copies(const struct node *node)
 {
+    /* Configured nodes count even before the cluster has added them. Learners and leaving nodes do not count. */
     uint32_t holders = node->published_missing;
     for (uint32_t i = 0; i < node->peers_count; i++)
         holders += !node->peers[i].learner && node->peers[i].state != MEMBERS_LEAVING;
@@ -48,8 +49,11 @@ uint32_t peers_count_wanted_copies(const struct node *node)
 void peers_heard(struct node *node, node_id id)
 {
     struct peer *peer = node_find_peer(node, id);
+
+    /* Many packets can arrive in one turn. Only the first needs to take the lock. */
     if (peer == NULL || (!peer->lost && peer->contact_ms == node->now_ms))
         return;
+
     mutex_lock(&node->view_lock);
     peer->lost = false;
     if (peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS)
@@ -108,14 +112,19 @@ node_id group_route(const struct group *group)
     node_id self = node->options.id;
     if (atomic_load(&group->holds))
         return group->leader == self ? 0 : group->leader;
+
+    /* A node without a replica relies on the announcements of the leaders. */
     if (group->reported_leader != 0 && group->reported_leader != self && node_peer_is_up(node, group->reported_leader))
         return group->reported_leader;
-    /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the announcement
-     * of the leaders (members/announce.c) arrives. */
+    /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the
+     * announcement of the leaders (members/announce.c) arrives. */
     if (group->leader != 0 && group->leader != self && node_peer_is_up(node, group->leader))
         return group->leader;
+
+    /* No leader is known to be up. Ask a node that should hold the slot. */
     for (uint8_t i = 0; i < group->place.count; i++)
         if (group->place.ids[i] != self && node_peer_is_up(node, group->place.ids[i]))
             return group->place.ids[i];
+
     return group->leader == self ? 0 : group->leader;
 }

@@ -12,31 +12,32 @@ struct group;
 /* One node of the cluster. The list includes this node itself. */
 struct peer {
     struct node_member member;
-    uint64_t contact_ms; /* last packet or link event; 0: never */
+    uint64_t contact_ms; /* time of the last packet or link event; 0: never */
     uint64_t up_ms;      /* since when the peer has been up without a break; 0: it is down */
-    bool lost;           /* its link broke */
-    /* cluster_time.c: the peer's wall clock minus this node's boot clock, and when the peer reported it; 0: never */
-    int64_t clock_ms;
-    uint64_t clock_heard_ms;
-    uint64_t trusted_ms; /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
+    bool lost;           /* its link broke, and nothing has arrived from it since */
 
-    /* by the member table */
+    /* From the peer's last report of its clock (time/cluster_time.c) */
+    int64_t clock_ms;        /* the peer's wall clock minus this node's boot clock */
+    uint64_t clock_heard_ms; /* boot clock when the report arrived; 0: there was none */
+    uint64_t trusted_ms;     /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
+
+    /* From the member table */
     uint8_t state; /* enum members_state */
     bool learner;
     bool is_awaited; /* the peer was added, and has not connected yet */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
     uint32_t slots; /* number of slots that the peer should hold */
 
-    /* from the peer's handshake */
-    uint64_t incarnation;
+    /* From the peer's handshake */
+    uint64_t incarnation; /* random number that identifies its data directory */
     uint32_t feature_level;
-    char version[32], said_zone[MEMBERS_ZONE_MAX_BYTES + 1];
+    char version[32], said_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* said_zone: the zone in its own configuration */
     char refusal[256]; /* why a connection with the peer was refused; "": it was not */
 };
 
 struct peer *node_find_peer(const struct node *node, node_id id); /* NULL: not a member */
-/* Return whether the node was heard from within NODE_PEER_SILENT_MS, and its link has not broken since. This node
- * itself is always up. Any thread may call peer_is_up under view_lock. */
+/* These two functions return whether the node was heard from within NODE_PEER_SILENT_MS, and its link has not broken
+ * since. This node itself is always up. Any thread may call peer_is_up under view_lock. */
 bool node_peer_is_up(const struct node *node, node_id id);
 bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_ms);
 
@@ -44,7 +45,8 @@ bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_m
  * view_lock */
 void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, size_t size);
 
-/* Returns node_copies.wanted (operations.h). Thread: any, under view_lock */
+/* Returns how many copies each slot should have: the number of replicas, or the number of nodes that can hold one if
+ * that is lower. Thread: any, under view_lock */
 uint32_t peers_count_wanted_copies(const struct node *node);
 
 void peers_heard(struct node *node, node_id id); /* records that data has arrived from the peer */
@@ -52,6 +54,8 @@ void peers_lost(struct node *node, node_id id);  /* records that the link to the
 /* Updates the time of the last contact from the links; call it each second. Nodes that share no slot exchange no
  * Raft packets, and would otherwise seem to be down. */
 void peers_second(struct node *node);
+
+/* Records what the peer has reported about itself in a successful handshake. */
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
 void peers_refused(struct node *node, struct peer *peer, const char *text); /* records why a handshake failed */
 

@@ -21,6 +21,7 @@ static const struct {
     [REPLICA_REMOVED] = {REPLICA_VOTE, BIT(INSTALLING) | BIT(REMOVING)},
 };
 
+/* Returns whether the replica's state is in `set`, which is made with BIT. */
 static bool is_in(const struct group *group, unsigned set)
 {
     return (1u << group->state & set) != 0;
