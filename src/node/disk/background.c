@@ -8,19 +8,19 @@
 #include "node/state/node_state.h"
 
 struct background {
-    struct list waiting[NODE_BACKGROUND_READ + 1];
+    struct list waiting[NODE_BACKGROUND_READ + 1];              /* queued jobs, by lane; see queue_of */
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
     uint64_t tick;                                              /* number of calls of background_tick_reads */
     struct read_lane {
-        atomic_uint reads; /* incremented by the thread when a read of the store begins and when it ends */
-        unsigned seen_reads;
+        atomic_uint reads;   /* incremented by the thread when a read of the store begins and when it ends */
+        unsigned seen_reads; /* `reads` at the last tick */
         uint64_t moved_tick; /* when the lane's job began, or its last read ended */
     } lanes[NODE_READ_LANES];
     struct watched {
         struct read_lane lane;
-        atomic_uint works; /* number of calls of node_watch_read_thread */
-        unsigned seen_works;
-        uint64_t free_tick; /* when the thread began its current work, or was last seen outside a read */
+        atomic_uint works;   /* number of calls of node_watch_read_thread */
+        unsigned seen_works; /* `works` at the last tick */
+        uint64_t free_tick;  /* when the thread began its current work, or was last seen outside a read */
     } read_threads[NODE_READ_THREADS_MAX];
 };
 
@@ -39,6 +39,7 @@ bool background_is_idle(const struct node *node)
     return true;
 }
 
+/* Returns the state of a read lane. lane must be at least NODE_BACKGROUND_READ. */
 static struct read_lane *read_lane(const struct node *node, unsigned lane)
 {
     return &node->background->lanes[lane - NODE_BACKGROUND_READ];
@@ -58,13 +59,17 @@ static void tick_read_thread(struct watched *thread, uint64_t tick, uint64_t tic
 {
     unsigned reads = atomic_load_explicit(&thread->lane.reads, memory_order_relaxed);
     unsigned works = atomic_load_explicit(&thread->works, memory_order_relaxed);
+
+    /* The count is odd while the thread is inside a read (store_count_reads). */
     bool is_reading = reads % 2 == 1;
     if (!is_reading || reads != thread->lane.seen_reads)
         thread->lane.moved_tick = tick;
     if (!is_reading || works != thread->seen_works)
         thread->free_tick = tick;
+
     thread->lane.seen_reads = reads;
     thread->seen_works = works;
+
     ret->hung_ms = MAX((tick - thread->lane.moved_tick) * tick_ms, ret->hung_ms);
     ret->oldest_ms = MAX((tick - thread->free_tick) * tick_ms, ret->oldest_ms);
 }
@@ -74,39 +79,50 @@ struct background_reads background_tick_reads(struct node *node)
 {
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
+
+    /* For the read lanes, any change of the count shows that the job has made progress. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
             continue;
+
         struct read_lane *state = read_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
             state->moved_tick = tick;
         state->seen_reads = reads;
+
         ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
         ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
+
     for (unsigned i = 0; i < NODE_READ_THREADS_MAX; i++)
         tick_read_thread(&node->background->read_threads[i], tick, tick_ms, &ret);
     return ret;
 }
 
+/* Returns the queue of a lane. All read lanes share one queue. */
 static struct list *queue_of(struct node *node, uint8_t lane)
 {
     return &node->background->waiting[MIN(lane, (uint8_t)NODE_BACKGROUND_READ)];
 }
 
+/* Starts the first queued job on the lane, unless the lane is busy or its queue is empty. */
 static void background_next(struct node *node, uint8_t lane)
 {
     struct list *item = list_first(queue_of(node, lane));
     if (node->background->running[lane] != NULL || item == NULL)
         return;
+
     list_remove(item);
     struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
+
+    /* Any read lane can take a job from the shared queue, so record which one did. */
     job->lane = lane;
     node->background->running[lane] = job;
     if (lane >= NODE_BACKGROUND_READ)
         read_lane(node, lane)->moved_tick = node->background->tick;
+
     node->world.background_submit(node->world.arg, job);
 }
 
@@ -120,10 +136,13 @@ void background_submit(struct node *node, struct node_background_job *job)
     assert(job->lane < NODE_BACKGROUND_LANES);
     assert(job->run != NULL && job->done != NULL && job->forget != NULL);
     assert(job != node->background->running[job->lane]);
+
     job->node = node;
     job->submitted_tick = node->background->tick;
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
+
+    /* A read job goes to the lowest free read lane. If all are busy, it stays in the queue. */
     uint8_t lane = MIN(job->lane, (uint8_t)NODE_BACKGROUND_READ);
     while (lane >= NODE_BACKGROUND_READ && lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
         lane++;
@@ -132,6 +151,7 @@ void background_submit(struct node *node, struct node_background_job *job)
 
 bool background_cancel(struct node_background_job *job)
 {
+    /* A job leaves its queue when it starts, and its link is then empty. */
     bool is_waiting = !list_is_empty(&job->link);
     list_remove(&job->link);
     return is_waiting;
@@ -163,6 +183,8 @@ void node_background_done(struct node *node, struct node_background_job *job)
     uint8_t lane = job->lane;
     assert(job == node->background->running[lane]);
     node->background->running[lane] = NULL;
+
+    /* Time has passed since the last turn, and `done` may use now_ms. */
     node->now_ms = node_now_us(node) / 1000;
     job->done(job);
     background_next(node, lane);

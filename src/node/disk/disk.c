@@ -10,8 +10,8 @@
  *            promise file. Votes and acknowledgements are sent only after this part.
  *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
  *
- * APPLY does not sync its rows: after a power cut, the entries are applied again. WRITE syncs all rows before it removes
- * entries from a log, and when it has rows of its own.
+ * APPLY does not sync its rows: after a power cut, the entries are applied again. WRITE syncs all rows before it
+ * removes entries from a log, and when it has rows of its own.
  *
  * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md). */
 #include <stdlib.h>
@@ -27,6 +27,8 @@
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
+/* Returns whether the job has the part. Also returns true for NODE_DISK_PARTS, which ends the loop in
+ * disk_part_from. */
 static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
 {
     switch (part) {
@@ -76,6 +78,7 @@ void disk_apply_clear(struct node *node, struct disk_apply *apply)
         msg_result_free(apply->entries[i].result);
         store_snapshot_free(node->store, apply->entries[i].snapshot);
     }
+
     apply->entries_count = apply->runs_count = 0;
     apply->bytes = 0;
     apply->reads_log = false;
@@ -104,6 +107,7 @@ static void forget_tasks(struct list *tasks)
     }
 }
 
+/* Frees all that `apply` owns, and leaves it empty. */
 static void apply_done(struct node *node, struct disk_apply *apply)
 {
     disk_apply_clear(node, apply);
@@ -126,9 +130,11 @@ void disk_new(struct node *node)
 {
     struct disk *disk = alloc_zero(sizeof(*disk));
     node->disk = disk;
+
     job_init(&disk->jobs[0], node);
     job_init(&disk->jobs[1], node);
     disk->filling = &disk->jobs[0];
+
     disk->parked = alloc_array(node->groups_count, sizeof(*disk->parked));
     disk->upkeep_due = true; /* measure the free space at once */
 }
@@ -168,11 +174,14 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
     apply->entries =
         alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
     apply->entries[apply->entries_count++] = entry;
+
+    /* An entry of kind 0 is not in memory: the disk thread must read it from the log. */
     apply->reads_log |= entry.kind == 0;
     apply->bytes += entry.kind == 0 ? 0 : tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
     run->count++;
 }
 
+/* Returns where the slot's next committed entries go. If entries are parked, later ones must not overtake them. */
 static struct disk_apply *apply_of(struct node *node, slot_id slot)
 {
     const struct group *group = node_group(node, slot);
@@ -189,11 +198,12 @@ void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry e
     add_entry(apply_of(node, run->slot), run, entry);
 }
 
+/* Returns the write of the next job, and marks it as having something to write. */
 static struct disk_write *disk_filling(struct node *node)
 {
     struct disk_write *write = &node->disk->filling->write;
     if (write->since_ms == 0)
-        write->since_ms = node->now_ms == 0 ? 1 : node->now_ms;
+        write->since_ms = node->now_ms == 0 ? 1 : node->now_ms; /* 0 would mean that there is nothing to write */
     return write;
 }
 
@@ -238,6 +248,8 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     }
 }
 
+/* Removes the group's runs from the next job, and releases their payloads. Their entries stay in the array unused,
+ * so that the other runs keep their positions. */
 static void drop_runs(struct group *group)
 {
     struct disk_apply *apply = &group->node->disk->filling->apply;
@@ -248,6 +260,7 @@ static void drop_runs(struct group *group)
             apply->runs[kept++] = *run; /* run->first stays valid */
             continue;
         }
+
         for (uint32_t i = 0; i < run->count; i++) {
             struct disk_entry *entry = &apply->entries[run->first + i];
             blob_unref(entry->payload);
@@ -332,11 +345,12 @@ static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id sl
         uint32_t first = old->first + (is_waiting ? old->count : 0), count = is_waiting ? old->waiting : old->count;
         if (old->slot != slot || count == 0)
             continue;
+
         struct disk_run *run = add_run(to, slot);
         run->wants_state = old->wants_state;
         for (uint32_t i = first; i < first + count; i++) {
             add_entry(to, run, from->entries[i]);
-            from->entries[i].payload = NULL;
+            from->entries[i].payload = NULL; /* `to` has taken over the reference */
         }
     }
 }
@@ -345,11 +359,15 @@ void disk_park(struct group *group, struct disk_apply *from)
 {
     struct disk_apply *parked = disk_parked(group);
     assert(parked->runs_count == 0);
+
+    /* Keep the log order: first what the finished job has left, then what is already in the next job. */
     move_runs(from, parked, group->slot, true);
     move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
-    /* false: the job ran out of time before it read the entry from the log */
+
+    /* Count the attempt, so that the disk thread finally blocks for this entry (NODE_PARKINGS_MAX). It was no attempt
+     * if the job ran out of time before it read the entry from the log. */
     bool was_tried = parked->entries[0].kind != 0;
     parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -364,6 +382,8 @@ void disk_resume(struct group *group)
 bool disk_uses_msg(const struct node *node)
 {
     const struct node_disk_job *job = node->disk->in_flight;
+
+    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. */
     return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
@@ -393,6 +413,7 @@ static struct disk_task *find_free_task(const struct list *tasks)
     return NULL;
 }
 
+/* Returns whether the next job has work that should begin now. */
 static bool is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
@@ -421,23 +442,29 @@ void disk_hand_over(struct node *node)
     struct disk *disk = node->disk;
     if (disk->in_flight != NULL || node->is_failed || !is_due(node))
         return;
+
+    /* The two jobs alternate. The one that has just finished is empty, and is filled next. */
     struct node_disk_job *job = disk->filling;
     struct node_disk_job *next = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
     assert(next->apply.runs_count == 0 && next->installed_count == 0);
     assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
     /* Run at most one chunk of an install per job: a chunk takes milliseconds, and delays the writes of all groups. */
     move_tasks(&job->install_tasks, &next->install_tasks, find_free_task(&job->install_tasks));
+
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
     job->has_upkeep = disk->upkeep_due;
     assert(job->has_write || job->installed_count == 0);
-    if (!job->has_write) { /* the batch is not due: move it to the next job */
+
+    /* A batch that is not due yet moves to the next job, together with its tasks. */
+    if (!job->has_write) {
         struct disk_write write = job->write;
         job->write = next->write;
         next->write = write;
         move_tasks(&job->write_tasks, &next->write_tasks, NULL);
     }
+
     disk->upkeep_due = false;
     job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
     disk->filling = next;
@@ -472,11 +499,15 @@ void disk_report(struct node *node)
         struct group *group = &node->groups[i];
         enum raft_may_lead may_lead = group_is_alone(group) ? RAFT_LEAD_YES : may_lead_now(node);
         uint32_t free_mb = group_is_alone(group) ? UINT32_MAX : space_free_mb(node);
+
+        /* While this node is the only member, the values stay the same, so they are reported once. */
         if (group_is_alone(group) && may_lead == group->may_lead && free_mb == group->free_mb)
             continue;
+
         raft_may_lead(group->raft, may_lead, free_mb);
         group->may_lead = may_lead;
         group->free_mb = free_mb;
+
         if (group_is_alone(group))
             group_touch(group);
         group_dirty(group);
@@ -486,9 +517,12 @@ void disk_report(struct node *node)
 void disk_overslept(struct node *node, uint64_t ms)
 {
     uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
+
+    /* The job cannot begin later than now. */
     node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
+/* Returns whether a replica that is willing to lead has applied the entry at `index`. */
 static bool has_peer_applied(const struct group *group, raft_index index)
 {
     struct raft_status status;
@@ -513,13 +547,19 @@ static void begin_race(struct node *node)
     }
 }
 
+/* Counts a lost race. After NODE_RACES_LOST_MAX in close succession, this node becomes the last choice as leader. */
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
+
+    /* The count begins again if the previous loss is long ago. */
     disk->races_lost = node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS ? 1 : disk->races_lost + 1;
     disk->race_lost_ms = node->now_ms;
+
+    /* While is_slow is set, the node already avoids leading, and disk_watch controls the alarm. */
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
+
     disk->is_outrun = disk->is_late = true;
     disk->late_seen_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
@@ -537,17 +577,23 @@ static void watch_race(struct node *node)
     struct race *race = &disk->race;
     const struct group *group = &node->groups[race->slot];
     uint64_t quick_ms = NODE_RACE_QUICK_MS + NODE_RACE_QUICK_TICKS * (uint64_t)node->options.tick_ms;
+
+    /* Either no race is running (index 0), or this node has applied the entry in time. */
     if (race->index <= group->applied) {
         race->index = 0;
         if (node->now_ms >= disk->race_resume_ms)
             begin_race(node);
         return;
     }
+
+    /* Only a follower that applies the entry within quick_ms counts as quick. */
     race->age_ms += node->options.tick_ms;
     if (race->age_ms <= quick_ms)
         race->has_quick_peer |= has_peer_applied(group, race->index);
     if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
         return;
+
+    /* This node has taken too long. If it is outrun already, that keeps the alarm raised. */
     race->index = 0;
     if (disk->is_outrun)
         disk->late_seen_ms = node->now_ms;
@@ -591,9 +637,12 @@ void disk_watch(struct node *node)
     /* Measure the duration of single reads, not the time for which an entry is parked. An entry that needs many reads
      * is slow on all replicas at once, and then no node would lead. */
     struct background_reads reads = background_tick_reads(node);
+
     bool is_write = age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead before = may_lead_now(node);
     node->disk->is_hanging = is_write || reads.hung_ms > NODE_READ_HUNG_MS;
+
+    /* The disk counts as slow from the moment it hangs until NODE_DISK_CALM_MS afterwards. */
     if (node->disk->is_hanging) {
         node->disk->slow_seen_ms = node->now_ms;
         if (!node->disk->is_slow) {
@@ -609,8 +658,10 @@ void disk_watch(struct node *node)
         log_info("node", "the disk is fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
     }
+
     watch_race(node);
     watch_late_reads(node, reads.oldest_ms);
+
     if (may_lead_now(node) != before)
         disk_report(node);
 }

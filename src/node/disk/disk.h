@@ -122,6 +122,7 @@ struct disk {
     struct node_disk_job *filling;   /* the next job, which the loop is adding to */
     struct node_disk_job *in_flight; /* the job that the disk thread is running; NULL: none */
     struct disk_apply *parked;       /* owned array, by slot: committed entries that wait for a prefetch */
+    /* When in_flight was submitted, when the disk last hung, and when reads were last late */
     uint64_t in_flight_since_ms, slow_seen_ms, late_seen_ms;
     bool is_hanging; /* a write or a read is overdue now */
     bool is_slow;    /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
@@ -130,12 +131,12 @@ struct disk {
     bool is_outrun;  /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
     struct race {    /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
         slot_id slot;
-        raft_index index; /* the entry; 0: no race is running */
-        uint64_t age_ms;
-        bool has_quick_peer;
+        raft_index index;    /* the entry; 0: no race is running */
+        uint64_t age_ms;     /* how long the race has run, counted in ticks */
+        bool has_quick_peer; /* a follower has applied the entry in time */
     } race;
-    uint32_t races_lost;
-    uint64_t race_lost_ms, race_resume_ms;
+    uint32_t races_lost;                   /* in close succession */
+    uint64_t race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
 };
 
 void disk_new(struct node *node);
@@ -149,7 +150,8 @@ void disk_free(struct node *node);
 struct disk_run *disk_add_run(struct node *node, slot_id slot);
 /* Adds an entry to `run`, which must be the last run that was added. Takes ownership of the payload. */
 void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry);
-struct disk_ticket *disk_add_ticket(struct node *node);
+struct disk_ticket *disk_add_ticket(struct node *node); /* returns a zeroed ticket for the caller to fill in */
+/* Records that the next batch removes the slot's log entries through `to`. */
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
 /* Adds the last rows of an install, and takes ownership of batch. The install's ticket must be added in the same
  * turn. */
@@ -163,14 +165,14 @@ void disk_drop_applies(struct group *group);
 void disk_drop_tasks(struct group *group);
 /* Returns the batch of the next job, and schedules its write. The caller must add a row. */
 struct store_batch *disk_batch(struct node *node);
-void disk_want_sync(struct node *node);
+void disk_want_sync(struct node *node);   /* makes the batch due at once, instead of after NODE_LAZY_SYNC_MS */
 void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which measures the free space */
 /* Writes the slot's log entries again at the end of the log, so that old log files can be deleted. One slot per job. */
 void disk_move_log(struct node *node, slot_id slot);
 /* Starts to replace the files of the Raft log, so that no removed entry stays on disk. */
 void disk_renew_log(struct node *node);
-void disk_continue_renewal(struct node *node);
-bool disk_is_full(const struct node *node); /* true: the next job is full, so collect no more output of the cores */
+void disk_continue_renewal(struct node *node); /* requests the next step of that replacement */
+bool disk_is_full(const struct node *node);    /* true: the next job is full, so collect no more output of the cores */
 
 /* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
 /* Parks the group's entries that the finished job `from` has left unapplied, and its later entries from the next

@@ -15,6 +15,7 @@ enum {
     BURST_US = 1000000 /* a job that has fallen behind may exceed its rate to make up for at most this much time */
 };
 
+/* Returns the bytes of rows per second that are needed to read the store within within_ms, but at least `least`. */
 static uint64_t rate_for(uint64_t store_bytes, uint64_t within_ms, uint64_t least)
 {
     uint64_t per_ms = MIN(store_bytes / within_ms + 1, UINT32_MAX);
@@ -43,6 +44,7 @@ uint64_t rate_of_copies(const struct node *node)
 {
     if (node->options.catchup_bytes_per_s != 0)
         return node->options.catchup_bytes_per_s;
+
     uint32_t slots = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         slots += atomic_load_explicit(&node->groups[i].holds, memory_order_relaxed);
@@ -52,6 +54,8 @@ uint64_t rate_of_copies(const struct node *node)
 void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64_t rate)
 {
     uint64_t now_us = node_now_us(node);
+
+    /* The bytes are charged from the previous due time, but from no earlier than BURST_US ago. */
     uint64_t from_us = pace->due_us == 0 ? now_us : MAX(pace->due_us + BURST_US, now_us) - BURST_US;
     pace->due_us = from_us + bytes * 1000000 / rate;
 }

@@ -26,19 +26,19 @@ struct prefetch {
     bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
     reads_function *read; /* if set, a read thread calls this function once, instead of the two steps */
     uint64_t arg;
-    struct msg_missing missing;
-    struct list jobs; /* struct read_job: queued or running */
-    uint32_t rounds;
-    bool is_held;    /* the caller of reads_check or reads_fetch has not released it yet */
-    bool is_awaited; /* the group's parked entries (disk.h) are applied when this prefetch ends */
-    struct why why;  /* the first error */
+    struct msg_missing missing; /* what step 1 has not found in memory */
+    struct list jobs;           /* struct read_job: queued or running */
+    uint32_t rounds;            /* how often step 2 has run */
+    bool is_held;               /* the caller of reads_check or reads_fetch has not released it yet */
+    bool is_awaited;            /* the group's parked entries (disk.h) are applied when this prefetch ends */
+    struct why why;             /* the first error */
 };
 
 struct read_job {
     struct node_background_job job;
     struct prefetch *prefetch;
-    struct list link; /* in prefetch->jobs */
-    uint32_t share, shares;
+    struct list link;       /* in prefetch->jobs */
+    uint32_t share, shares; /* this job reads part `share` (from 0) of `shares` parts */
     enum err err;
     struct why why;
 };
@@ -52,6 +52,8 @@ struct prefetcher {
 
 /* ---- one prefetch ---------------------------------------------------------------------------- */
 
+/* Creates a prefetch, and lists it for its slot. Takes its own reference to command. The caller starts the first
+ * step. */
 static struct prefetch *prefetch_new(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetcher *reads = group->node->reads;
@@ -59,6 +61,7 @@ static struct prefetch *prefetch_new(struct group *group, raft_index index, stru
     prefetch->group = group;
     prefetch->index = index;
     prefetch->command = command == NULL ? NULL : blob_ref(command);
+
     list_init(&prefetch->due);
     list_init(&prefetch->jobs);
     list_append(&reads->prefetches[group->slot], &prefetch->link);
@@ -73,12 +76,14 @@ static void prefetch_free(struct prefetch *prefetch)
     free(prefetch);
 }
 
+/* Ends a prefetch that has no read job left. Frees it, unless a caller still holds it. */
 static void prefetch_end(struct prefetch *prefetch)
 {
     assert(list_is_empty(&prefetch->jobs));
     list_remove(&prefetch->due);
     list_remove(&prefetch->link);
     prefetch->group->node->reads->prefetches_count--;
+
     if (prefetch->is_awaited)
         disk_resume(prefetch->group);
     if (!prefetch->is_held)
@@ -88,6 +93,8 @@ static void prefetch_end(struct prefetch *prefetch)
 enum err prefetch_result(const struct prefetch *prefetch, struct why *why)
 {
     *why = prefetch->why;
+
+    /* A prefetch stays in its slot's list until it ends. */
     return list_is_empty(&prefetch->link) ? prefetch->why.err : ERR_WOULD_WAIT;
 }
 
@@ -104,10 +111,14 @@ void prefetch_release(struct prefetch *prefetch)
     if (prefetch == NULL)
         return;
     prefetch->is_held = false;
+
+    /* If the prefetch has ended, it was kept only for the caller. */
     if (list_is_empty(&prefetch->link)) {
         prefetch_free(prefetch);
         return;
     }
+
+    /* A read that has begun cannot be cancelled. The prefetch then continues in job_done. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -133,6 +144,7 @@ static enum err note_error(struct node *node, enum err err)
 
 /* ---- step 2: reads on the read threads ------------------------------------------------------- */
 
+/* Runs on a read thread: makes the reads of the prefetch, or this job's share of them. */
 static void job_run(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
@@ -141,10 +153,12 @@ static void job_run(struct node_background_job *job)
         prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
         return;
     }
+
     if (prefetch->withholds) {
         blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
         return;
     }
+
     read->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
                                  &prefetch->missing, read->share, read->shares, &read->why);
 }
@@ -158,9 +172,13 @@ static void job_done(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     struct prefetch *prefetch = read->prefetch;
+
+    /* The prefetch keeps only its first error. */
     if (note_error(job->node, read->err) != OK && prefetch->why.err == OK)
         (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
     read_job_free(read);
+
+    /* The last job of a round decides whether step 1 is repeated. */
     if (!list_is_empty(&prefetch->jobs))
         return;
     bool runs_once = prefetch->read != NULL || prefetch->withholds;
@@ -170,11 +188,13 @@ static void job_done(struct node_background_job *job)
         list_append(&prefetch->group->node->reads->due, &prefetch->due);
 }
 
+/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs. */
 static void prefetch_read(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
     node->reads->slow_until_ms = node->now_ms + NODE_READS_SLOW_MS;
+
     for (uint32_t i = 0; i < shares; i++) {
         struct read_job *read = alloc(sizeof(*read));
         *read = (struct read_job){
@@ -201,19 +221,24 @@ static enum err try_lookups(struct group *group, const struct blob *command, str
     /* Do not cache rows that an install is about to replace. */
     if (!replica_is_complete(group) || replica_is_halted(group))
         return OK;
+
     enum err err = msg_look_ahead(node->msg, group->slot, command_bytes(command), missing, why);
     return err == ERR_WOULD_WAIT ? err : note_error(node, err);
 }
 
+/* Runs step 1. Starts step 2 if rows are missing, and otherwise ends the prefetch. */
 static void prefetch_continue(struct prefetch *prefetch)
 {
     struct why why = {0};
+
+    /* No rows are needed if no caller holds the prefetch and its entry is applied already. */
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
         prefetch_read(prefetch);
         return;
     }
+
     if (err != OK)
         (void)why_set(&prefetch->why, err, "%s", why.text);
     prefetch_end(prefetch);
@@ -233,12 +258,15 @@ void reads_turn(struct node *node)
 struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why)
 {
     struct msg_missing missing = {0};
+
+    /* While the disk thread uses the state machine, the lookups must wait for reads_turn. */
     bool is_due = disk_uses_msg(group->node);
     *ret_err = is_due ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
     if (*ret_err != ERR_WOULD_WAIT) {
         free(missing.messages);
         return NULL;
     }
+
     struct prefetch *prefetch = prefetch_new(group, 0, command);
     prefetch->is_held = true;
     prefetch->missing = missing;
@@ -249,6 +277,7 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     return prefetch;
 }
 
+/* Calls `read` on this thread without blocking, and returns whether all its rows were in memory. */
 static bool is_in_memory(struct group *group, reads_function *read, uint64_t arg)
 {
     store_forbid_waiting(true);
@@ -278,14 +307,18 @@ struct prefetch *reads_withhold(struct group *group, struct blob *command, struc
     store_forbid_waiting(false);
     if (!would_wait)
         return NULL;
+
+    /* The result was computed without some of its rows, so it cannot be used. */
     blob_unref(*ret);
     *ret = NULL;
+
     struct prefetch *prefetch = prefetch_new(group, 0, command);
     prefetch->is_held = prefetch->withholds = true;
     prefetch_read(prefetch);
     return prefetch;
 }
 
+/* Creates a prefetch that begins with step 1 in the next reads_turn. */
 static struct prefetch *prefetch_soon(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetch *prefetch = prefetch_new(group, index, command);
@@ -297,10 +330,13 @@ void reads_expect(struct group *group, raft_index index, struct blob *command)
 {
     struct node *node = group->node;
     bool is_slow = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
+
+    /* The only voter of a slot has prefetched the rows before it proposed the command (calls/checked.c). */
     if (is_slow && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
         (void)prefetch_soon(group, index, command);
 }
 
+/* Returns the running prefetch for a log entry, or starts one. */
 static struct prefetch *prefetch_entry(struct group *group, const struct disk_entry *entry)
 {
     struct blob *command = entry->kind == RAFT_ENTRY_DATA ? entry->payload : NULL;
@@ -309,6 +345,7 @@ static struct prefetch *prefetch_entry(struct group *group, const struct disk_en
         if (prefetch->index == entry->index && prefetch->command == command)
             return prefetch;
     }
+
     return prefetch_soon(group, entry->index, command);
 }
 
@@ -316,7 +353,11 @@ void reads_for_parked(struct group *group)
 {
     struct disk_apply *parked = disk_parked(group);
     group->node->reads->slow_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
+
+    /* The entries resume as soon as the first one has its rows. */
     prefetch_entry(group, &parked->entries[0])->is_awaited = true;
+
+    /* Read the rows of the following entries in parallel, so that they need not be parked one after the other. */
     for (uint32_t i = 1; i < MIN(parked->entries_count, (uint32_t)NODE_PREFETCH_ENTRIES); i++) {
         struct disk_entry *entry = &parked->entries[i];
         if (entry->kind == RAFT_ENTRY_DATA && !entry->was_prefetched) {
@@ -351,6 +392,7 @@ bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *re
         gate->rounds = 0;
         return true;
     }
+
     *gate = (struct reads_gate){
         .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
         .slot = group->slot,

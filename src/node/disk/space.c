@@ -76,6 +76,7 @@ struct space {
     uint64_t share_bytes, taken_bytes; /* the share, and the bytes of log entries accepted since the measurement */
 };
 
+/* Returns whether the last measurement makes this node refuse `what`. */
 static bool refuses(const struct node *node, enum refusal what)
 {
     unsigned refusals = level_refusals[node->space->level] | reserve_refusals[node->space->reserve];
@@ -109,7 +110,7 @@ void space_new(struct node *node, const struct node_boot *boot)
     node->space->ballast = ballast_at_start(boot);
     node->space->share_bytes = RESERVE_MAX_BYTES;
     atomic_init(&node->space->free_mb, UINT32_MAX);
-    /* a compaction may begin before the first measurement */
+    /* A compaction may begin before the first measurement. */
     limit_compactions(node, node->options.disk_hard_free_bytes);
 }
 
@@ -149,7 +150,7 @@ static bool is_measured_voter(const struct raft_progress_status *peer)
 static bool is_exhausted(const struct node *node, const struct raft_status *status,
                          const struct raft_progress_status *peer)
 {
-    /* It has exhausted its reserve (usable_mb). */
+    /* A voter reports 0 MiB only when it has exhausted its reserve (usable_mb). */
     if (peer->disk_free_mb == 0)
         return true;
     /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
@@ -164,12 +165,14 @@ static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+
     uint32_t exhausted = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         if (is_measured_voter(peer) && is_exhausted(group->node, &status, peer))
             exhausted++;
     }
+
     return exhausted * 2 >= status.config.voters_count;
 }
 
@@ -204,14 +207,17 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     /* Appends are the first to be refused. */
     if (!space_refuses_appends(group))
         return false;
+
     uint8_t kind = command_kind_of(encoded);
     if (space_is_exhausted_for(group, kind))
         return true;
+
     if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
         return refuses_request(group->node, encoded);
     return command_stores(kind);
 }
 
+/* Appends a node and its free space to a comma-separated list. */
 static void list_node(struct buf *out, node_id id, uint32_t free_mb)
 {
     buf_printf(out, "%snode %u has %u MiB", out->len > 0 ? ", " : "", (unsigned)id, free_mb);
@@ -223,6 +229,8 @@ void space_explain(const struct group *group, struct why *why)
     struct buf nodes = BUF_INIT;
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* List the voters whose disks are low, beginning with this node. */
     if (space_is_low(group->node))
         list_node(&nodes, status.self, space_free_mb(group->node));
     for (uint32_t i = 0; i < status.peers_count; i++) {
@@ -230,6 +238,7 @@ void space_explain(const struct group *group, struct why *why)
         if (is_measured_voter(peer) && peer->disk_free_mb < low_mb)
             list_node(&nodes, peer->peer, peer->disk_free_mb);
     }
+
     (void)why_set(why, ERR_DISK_FULL,
                   "free some disk space, or enlarge the disk: appends need %u MiB of free space "
                   "(storage.soft_free_bytes), and %s",
@@ -275,6 +284,7 @@ void space_follow_options(struct node *node, const struct node_options *before)
         now->disk_hard_free_bytes == before->disk_hard_free_bytes) {
         return;
     }
+
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_set_disk_low(node->groups[i].raft, space_low_mb(now));
     disk_want_upkeep(node);
@@ -282,6 +292,7 @@ void space_follow_options(struct node *node, const struct node_options *before)
 
 /* ---- measuring: disk thread ------------------------------------------------------------------ */
 
+/* Fills in the sizes of *ret from the store. */
 static void read_sizes(struct node *node, struct space_measurement *ret)
 {
     struct store_sizes sizes = store_get_sizes(node->store);
@@ -293,6 +304,7 @@ static void read_sizes(struct node *node, struct space_measurement *ret)
     ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
 }
 
+/* Returns whether the node must write from its reserve (space.h), because the disk has no space left for a flush. */
 static bool needs_reserve(struct node *node, enum space_level level)
 {
     if (level == SPACE_ENOUGH)
@@ -303,6 +315,7 @@ static bool needs_reserve(struct node *node, enum space_level level)
     return !store_has_space(node->store, 0);
 }
 
+/* Returns how much of the reserve the store has used. The size of the reserve is fixed when it comes into use. */
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
@@ -310,11 +323,13 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
         space->uses_reserve = false;
         return RESERVE_UNUSED;
     }
+
     if (!space->uses_reserve) {
         space->uses_reserve = true;
         space->reserve_start = measured->written_bytes;
         space->reserve_bytes = MIN(measured->free_bytes / 8, (uint64_t)RESERVE_MAX_BYTES);
     }
+
     uint64_t used_bytes = measured->written_bytes - space->reserve_start;
     if (used_bytes > 2 * space->reserve_bytes)
         return RESERVE_OVERDRAWN;
@@ -352,18 +367,19 @@ static bool adjust_ballast(struct node *node, const struct space_measurement *me
     uint64_t size = node->options.disk_ballast_bytes;
     if (size == 0 || state == BALLAST_UNSUPPORTED)
         return false;
+
     if (state == BALLAST_PRESENT) {
         if (measured->free_bytes >= TUNED(node, disk_hard_free_bytes))
             return false;
         release_ballast(node);
         return true;
     }
-    /* It must fit. */
+    /* The ballast is absent. Create it only if it fits, and leaves the space that appends need. */
     if (measured->free_bytes <= size)
         return false;
-    /* It must not take the space that appends need. */
     if (measured->free_bytes - size < TUNED(node, disk_soft_free_bytes))
         return false;
+
     create_ballast(node);
     return true;
 }
@@ -383,14 +399,17 @@ void space_measure(struct node *node, struct space_measurement *ret)
 {
     uint64_t soft_bytes = TUNED(node, disk_soft_free_bytes);
     uint64_t hard_bytes = TUNED(node, disk_hard_free_bytes);
+
     *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED};
     read_sizes(node, ret);
     if (ret->total_bytes == 0) { /* a store in memory */
         ret->spare_bytes = UINT64_MAX;
         return;
     }
+
     if (adjust_ballast(node, ret))
         read_sizes(node, ret);
+
     limit_compactions(node, hard_bytes);
     ret->level = level_of(ret, soft_bytes, hard_bytes);
     ret->reserve = measure_reserve(node, ret);
@@ -412,6 +431,7 @@ static node_id find_successor(const struct group *group, uint64_t least_mb)
     raft_status(group->raft, &status);
     if (status.transferring || status.config_pending)
         return 0;
+
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         if (peer->peer == status.self || !can_take_over(peer))
@@ -429,6 +449,7 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+
     uint32_t voters = 1, with_space = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
@@ -438,6 +459,7 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
         if (peer->active && peer->disk_free_mb > least_mb)
             with_space++;
     }
+
     return with_space > voters / 2;
 }
 
@@ -472,6 +494,7 @@ static void hand_over(struct node *node)
             moved++;
         }
     }
+
     if (moved > 0)
         log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
@@ -483,11 +506,13 @@ static void report_full(struct node *node, const struct space_measurement *measu
     bool was_full = before >= SPACE_FULL;
     if (is_full == was_full)
         return;
+
     if (!is_full) {
         log_info("node", "the disk is no longer full, accepting appends as a follower", "free_bytes=%" PRIu64,
                  measured->free_bytes);
         return;
     }
+
     log_warn("node", "the disk is full, accepting no appends as a follower",
              "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, measured->free_bytes, measured->spare_bytes);
     alarm_raise(node, NODE_ALARM_NOSPACE,
@@ -497,17 +522,20 @@ static void report_full(struct node *node, const struct space_measurement *measu
                 measured->spare_bytes >> 20, hard_mb(node));
 }
 
-/* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two limits. */
+/* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two
+ * limits. */
 static void report_low(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     if (measured->level == before)
         return;
+
     if (measured->level == SPACE_ENOUGH) {
         log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64,
                  measured->free_bytes);
         alarm_end(node, NODE_ALARM_NOSPACE);
         return;
     }
+
     if (before == SPACE_ENOUGH)
         log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64, measured->free_bytes);
     if (measured->level == SPACE_LOW) {
@@ -523,6 +551,8 @@ static uint32_t usable_mb(const struct space_measurement *measured)
 {
     if (measured->reserve >= RESERVE_EXHAUSTED)
         return 0;
+
+    /* 0 tells the leader that this node refuses deletes (is_exhausted), so any other amount is at least 1. */
     uint64_t mb = MIN(measured->spare_bytes >> 20, (uint64_t)UINT32_MAX);
     return MAX((uint32_t)mb, 1u);
 }
@@ -531,12 +561,16 @@ bool space_update(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
     bool had_share = space_has_share(node);
+
     enum space_level before = atomic_exchange_explicit(&space->level, measured->level, memory_order_relaxed);
     atomic_store_explicit(&space->free_mb, usable_mb(measured), memory_order_relaxed);
     atomic_store_explicit(&space->table_bytes, measured->table_bytes, memory_order_relaxed);
     space->reserve = measured->reserve;
+
+    /* Begin a new share. A store in memory has no limit. */
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARES;
     space->taken_bytes = 0;
+
     report_full(node, measured, before);
     report_low(node, measured, before);
     disk_report(node);
@@ -578,6 +612,7 @@ static bool is_needed(struct group *group, raft_index at)
     uint64_t now_ms = group->node->now_ms;
     if (refuses(group->node, NO_NEEDED_ENTRIES))
         return false;
+
     if (group->refused == 0) {
         group->refused = at;
         group->refused_ms = now_ms;
@@ -599,12 +634,15 @@ static const struct raft_packet *admit(struct group *group, const struct raft_pa
         return NULL;
     if (group->refused != 0 && packet->commit >= group->refused)
         group->refused = 0; /* the refused entry was committed without this replica */
+
     uint32_t keep = count_acceptable(group->node, packet);
     if (keep == packet->entries_count)
         return packet;
     raft_index first_refused = packet->pos.index + 1 + keep;
     if (is_needed(group, first_refused))
         return packet;
+
+    /* Accept only the entries before the refused one, because a log can have no gap. */
     if (keep == 0)
         return NULL;
     *cut = *packet;
@@ -617,6 +655,7 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     const struct raft_packet *taken = admit(group, packet, cut);
     if (taken == NULL)
         return NULL;
+
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < taken->entries_count; i++)
         bytes += taken->entries[i].size_bytes;
@@ -625,6 +664,7 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     /* The entries must wait for the next measurement. The leader sends them again. */
     if (!space_has_share(group->node))
         return NULL;
+
     space_take(group->node, bytes);
     return taken;
 }

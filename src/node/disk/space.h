@@ -61,7 +61,8 @@ bool space_refuses_appends(const struct group *group);
 void space_explain(const struct group *group, struct why *why);
 /* Whether this node leads the slot, and refuses a client's encoded command for lack of space. */
 bool space_refuses(const struct group *group, struct bytes encoded);
-/* Whether this node leads the slot, and refuses even a command of this kind that stores no message, such as a delete. */
+/* Whether this node leads the slot, and space is so short that it refuses commands of this kind even if they store
+ * no message, such as deletes. */
 bool space_is_exhausted_for(const struct group *group, uint8_t kind);
 /* Limits a packet to what this node can store as a follower. Returns packet unchanged, or a shortened copy stored in
  * *cut, or NULL if nothing can be accepted. */
