@@ -65,10 +65,12 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
+/* Raises the alarm. With `counts` it acts as alarm_raise, and otherwise as alarm_hold. */
 static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
 {
     uint64_t now_ms = node_time_ms(node);
     struct node_alarm *alarm = &node->alarms->list[kind];
+
     mutex_lock(&node->alarms->lock);
     if (alarm->count == 0)
         alarm->since_ms = now_ms;
@@ -76,6 +78,7 @@ static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts
     alarm->last_ms = now_ms;
     alarm->active = true;
     set_detail(alarm, format, args);
+
     node->alarms->is_saved[kind] |= counts && kinds[kind].is_kept;
     node->alarms->has_changed |= node->alarms->is_saved[kind];
     mutex_unlock(&node->alarms->lock);
@@ -134,6 +137,7 @@ void node_set_stale_credentials(struct node *node, const char *detail)
         alarm_hold(node, NODE_ALARM_STALE_CREDENTIALS, "%s", detail);
 }
 
+/* Adds to the alarm `diverged` the slots whose replicas differ now. The alarm is active if there are any. */
 static void find_diverged(const struct node *node, struct node_alarm *alarm)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -141,6 +145,7 @@ static void find_diverged(const struct node *node, struct node_alarm *alarm)
         bool is_undecided = atomic_load(&group->is_undecided) && group->role == RAFT_LEADER;
         if (!is_undecided && !atomic_load(&group->is_diverged))
             continue;
+
         if (alarm->slots_count < NODE_ALARM_SLOTS_MAX) {
             alarm->slots[alarm->slots_count] = i;
             alarm->slots_count++;
@@ -156,10 +161,13 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         mutex_lock(&node->alarms->lock);
         struct node_alarm alarm = node->alarms->list[kind];
         mutex_unlock(&node->alarms->lock);
+
         if (alarm.count == 0)
             continue;
+
+        /* A kept alarm reports a past event. It is active only if its cause is found to persist. */
         if (kinds[kind].is_kept)
-            alarm.active = false; /* the event is past, unless the code below finds that its cause persists */
+            alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
         if (kind == NODE_ALARM_CLUSTER_REPLACED)
@@ -168,6 +176,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
             alarm.active = true;
             (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);
         }
+
         ret[count] = alarm;
         count++;
     }
@@ -182,17 +191,20 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     for (uint32_t i = 0; i < count; i++)
         if (all[i].kind == kind)
             found = &all[i];
+
     if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
     if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing clock_jumped accepts the new time */
         return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
                        found->detail);
     }
+
     mutex_lock(&node->alarms->lock);
     alarm_clear(&node->alarms->list[kind]);
     node->alarms->is_saved[kind] = false;
     node->alarms->has_changed = true;
     mutex_unlock(&node->alarms->lock);
+
     log_info("node", "alarm cleared", "alarm=%s", kinds[kind].slug);
     return OK;
 }
@@ -202,6 +214,9 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
 void alarm_save(struct node *node)
 {
     struct buf text = BUF_INIT;
+
+    /* Format the text under the lock, but write it without: any thread may raise an alarm, and must not wait for the
+     * disk. */
     mutex_lock(&node->alarms->lock);
     bool has_changed = node->alarms->has_changed;
     node->alarms->has_changed = false;
@@ -214,6 +229,7 @@ void alarm_save(struct node *node)
         }
     }
     mutex_unlock(&node->alarms->lock);
+
     struct why why = {0};
     if (has_changed && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
         log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
@@ -230,6 +246,8 @@ static bool recall_line(struct node *node, const char *line)
         count == 0) {
         return false;
     }
+
+    /* Only the kinds that are kept can have been saved. */
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         struct node_alarm *alarm = &node->alarms->list[kind];
         if (strcmp(kinds[kind].slug, slug) == 0 && kinds[kind].is_kept) {
@@ -250,11 +268,13 @@ enum err node_recall_alarms(struct node *node, struct bytes text, struct why *wh
     size_t head = strlen(ALARM_HEAD);
     if (text.len < head || memcmp(text.data, ALARM_HEAD, head) != 0)
         return why_set(why, ERR_BAD_FORMAT, "the saved alarms have an unknown format");
+
     for (size_t at = head; at < text.len;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
         size_t len = end == NULL ? text.len - at : (size_t)(end - (text.data + at));
         if (len >= sizeof(line))
             return why_set(why, ERR_BAD_FORMAT, "a saved alarm is too long: %zu bytes", len);
+
         memcpy(line, text.data + at, len);
         line[len] = '\0';
         if (!recall_line(node, line))

@@ -42,10 +42,13 @@ void node_fail(struct node *node, enum err err, const char *text)
     if (!node->is_failed) {
         node->is_failed = true;
         node_mute(&node->world);
+
+        /* Save the alarm now, because the disk thread will get no further job. */
         if (err == ERR_CORRUPT || err == ERR_REOPEN) {
             alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
             alarm_save(node);
         }
+
         node->world.fatal(node->world.arg, err, text);
     }
 }
@@ -53,6 +56,8 @@ void node_fail(struct node *node, enum err err, const char *text)
 void damage_found(struct node *node, slot_id slot)
 {
     alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a row failed its checksum when it was read", slot);
+
+    /* The check runs on the loop. It looks at the groups only if has_damage is set. */
     if (slot < node->groups_count) {
         atomic_store(&node->groups[slot].is_damaged, true);
         atomic_store(&node->has_damage, true);

@@ -9,7 +9,7 @@
 
 #include "node/node.h"
 
-/* Tracks since when an item of work has been due. */
+/* Tracks since when an item of work has been due. The work is *owed* from then until it is done. */
 struct owed {
     const char *blocked_by; /* what the item waits for, a static string; NULL: nothing is due */
     int64_t since_ms;       /* monotonic time; negative: before the machine started */
@@ -22,6 +22,8 @@ void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by);
  * exceeds this time the most. slot -1: the item belongs to no slot. blocked_by: a static string; NULL: the work is
  * running. */
 void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_ms, const char *blocked_by);
+
+/* Like overdue_offer, for an item that is tracked in *owed. Does nothing if it is not due. */
 void overdue_offer_owed(struct node_metrics *ret, enum node_work work, int32_t slot, const struct owed *owed,
                         uint64_t now_ms);
 
