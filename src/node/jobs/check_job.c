@@ -49,16 +49,19 @@ struct check_jobs {
 static const char *const result_slugs[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
+/* Called when the checker's call has ended. The next turn processes the result (checker_ended). */
 static void checker_answered(struct node_call *call, void *arg)
 {
     struct slot_checker *checker = arg;
     (void)call;
     assert(checker->is_waiting);
+
     checker->is_waiting = false;
     checker->node->check_jobs->has_work = true;
     checker->node->world.wake(checker->node->world.arg);
 }
 
+/* Starts the CHECK call for the checker's slot, or repeats it. */
 static void checker_call(struct node *node, struct slot_checker *checker)
 {
     assert(checker->is_used && !checker->is_waiting);
@@ -70,6 +73,7 @@ static void checker_call(struct node *node, struct slot_checker *checker)
                            .on_done = checker_answered,
                            .arg = checker,
                            .priv.started_us = node_now_us(node)};
+
     checker->is_waiting = true;
     checker->tries++;
     route_call(node, &checker->call);
@@ -84,6 +88,8 @@ static void checker_report(struct node *node, const struct check_job *job, struc
         whole.result = "unchecked";
         (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(checker->call.err));
     }
+
+    /* The slot gets the worst result of its members. */
     uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
     for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++)
         counts[admin->items[i].checked]++;
@@ -92,6 +98,7 @@ static void checker_report(struct node *node, const struct check_job *job, struc
     else if (counts[NODE_UNCHECKED] > 0)
         whole.result = "unchecked";
     jobs_add_item(node->job_table, job->id, &whole);
+
     for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++) {
         const struct node_admin_item *from = &admin->items[i];
         struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
@@ -100,6 +107,7 @@ static void checker_report(struct node *node, const struct check_job *job, struc
     }
 }
 
+/* Returns whether a CHECK call that has ended with err may succeed if it is repeated. */
 static bool is_worth_a_retry(enum err err)
 {
     if (err == OK || err == ERR_DRAINING)
@@ -108,6 +116,7 @@ static bool is_worth_a_retry(enum err err)
            err_kind(err) == ERR_KIND_REFUSED;
 }
 
+/* Processes the result of the checker's call: schedules a retry, or reports the slot and frees the checker. */
 static void checker_ended(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
     assert(checker->is_used && !checker->is_waiting);
@@ -115,6 +124,7 @@ static void checker_ended(struct node *node, struct check_job *job, struct slot_
         checker->retry_ms = node->now_ms + NODE_SECOND_MS;
         return;
     }
+
     checker_report(node, job, checker);
     free(checker->call.admin);
     checker->is_used = false;
@@ -123,6 +133,7 @@ static void checker_ended(struct node *node, struct check_job *job, struct slot_
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
+/* Returns whether this node leads the slot, and has not checked it for at least for_ms. */
 static bool leads_unchecked(const struct group *group, uint64_t for_ms)
 {
     if (group->role != RAFT_LEADER)
@@ -135,12 +146,16 @@ static bool take_slot(struct node *node, struct check_job *job, struct slot_chec
 {
     while (job->next < job->end) {
         slot_id slot = job->next++;
+
+        /* A periodic job skips the slots that are not due. They count as done for its progress. */
         if (job->is_own && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
             jobs_report(node->job_table, job->id, ++job->ended);
             continue;
         }
+
         if (job->is_own) /* counts as checked even if the check fails */
             node->groups[slot].last_check_ms = node->now_ms;
+
         *checker = (struct slot_checker){.node = node, .is_used = true};
         checker->call.slot = slot;
         return true;
@@ -158,17 +173,20 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
             checker_ended(node, job, checker);
         if (checker->is_used && !checker->is_waiting && is_cancelled)
             checker->is_used = false;
+
         bool is_new = !checker->is_used && !is_cancelled && take_slot(node, job, checker);
         bool is_due = checker->is_used && checker->retry_ms != 0 && checker->retry_ms <= node->now_ms;
         if (is_new || is_due) {
             checker->retry_ms = 0;
             checker_call(node, checker);
         }
+
         is_busy |= checker->is_used;
     }
     return is_busy;
 }
 
+/* Starts the check that is queued in the table of jobs, if there is one. */
 static void start_queued(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
@@ -176,15 +194,18 @@ static void start_queued(struct node *node)
     int64_t slot = -1;
     if (!atomic_exchange(&checks->is_wanted, false))
         return;
+
     bool is_own = checks->is_own;
     checks->is_own = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
         return;
+
     struct check_job *job = checks->job = alloc_zero(sizeof(*job));
     memcpy(job->id, id, sizeof(job->id));
     job->next = slot < 0 ? 0 : (uint32_t)slot;
     job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
     job->is_own = is_own;
+
     checks->has_work = true;
     log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
 }
@@ -194,13 +215,17 @@ void check_job_turn(struct node *node)
     struct check_jobs *checks = node->check_jobs;
     if (checks->job == NULL)
         start_queued(node);
+
     struct check_job *job = checks->job;
     if (job == NULL || !checks->has_work)
         return;
+
     checks->has_work = false;
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
     if (continue_job(node, job, is_cancelled))
         return;
+
+    /* jobs_end has no effect on a cancelled job, which has ended already. */
     jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
     log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->ended, is_cancelled);
     free(job);
@@ -212,12 +237,16 @@ static void queue_own(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
     uint64_t interval_ms = node->options.check_interval_ms;
+
+    /* If the option has changed, the wait begins again. */
     if (interval_ms != checks->interval_ms) {
         checks->interval_ms = interval_ms;
         checks->due_ms = 0;
     }
     if (interval_ms == 0)
         return;
+
+    /* Pause after the start, and between two periodic jobs. */
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->due_ms == 0)
         checks->due_ms = node->now_ms + pause_ms;
@@ -225,11 +254,13 @@ static void queue_own(struct node *node)
         atomic_load_explicit(&node->draining, memory_order_relaxed)) {
         return;
     }
+
     bool is_due = false;
     for (uint32_t i = 0; i < node->groups_count && !is_due; i++)
         is_due = leads_unchecked(&node->groups[i], interval_ms);
     if (!is_due)
         return;
+
     checks->due_ms = node->now_ms + pause_ms;
     char id[NODE_JOB_ID_BYTES];
     /* ERR_CONFLICT means that another check is queued or running. Slots that the other check omits are checked after
@@ -260,6 +291,7 @@ void check_jobs_free(struct check_jobs *checks)
             free(job->checkers[i].call.admin);
         }
     }
+
     free(job);
     free(checks);
 }
@@ -274,6 +306,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
     }
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
+
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);
     if (err == OK) {

@@ -40,17 +40,22 @@ void compaction_free(struct compaction *compaction)
     free(compaction);
 }
 
+/* Compacts the family `at`. Thread: background */
 static void family_run(struct node_background_job *work)
 {
     struct compaction *compaction = work->node->compaction;
     struct store *store = work->node->store;
     enum store_family family = (enum store_family)compaction->at;
     compaction->err = OK;
-    if (compaction->at == compaction->first) { /* measure all now: compacting one family also changes the others */
+
+    /* Measure all families before the first is compacted, because compacting one also changes the sizes of the
+     * others. */
+    if (compaction->at == compaction->first) {
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
             compaction->before_bytes[i] = store_family_bytes(store, (enum store_family)i);
     }
+
     if (compaction->err == OK) {
         compaction->err = store_compact(store, family, &compaction->is_cut_short, &compaction->why);
         compaction->after_bytes = store_family_bytes(store, family);
@@ -66,6 +71,7 @@ static void end(struct node *node, enum node_job_state state, const char *text)
              compaction->at - compaction->first, node_job_state_slug(state));
 }
 
+/* Starts to compact the family `at`, or ends the job if it is cancelled or complete. */
 static void next_family(struct node *node)
 {
     struct compaction *compaction = node->compaction;
@@ -85,6 +91,7 @@ static void family_done(struct node_background_job *work)
     struct compaction *compaction = node->compaction;
     assert(compaction->is_running && compaction->is_busy);
     compaction->is_busy = false;
+
     if (compaction->err != OK) {
         end(node, NODE_JOB_FAILED, compaction->why.text);
         return;
@@ -93,11 +100,13 @@ static void family_done(struct node_background_job *work)
         end(node, NODE_JOB_FAILED, "the node stops");
         return;
     }
+
     struct node_job_item item = {.result = "ok",
                                  .family = store_family_name((enum store_family)compaction->at),
                                  .before_bytes = compaction->before_bytes[compaction->at],
                                  .after_bytes = compaction->after_bytes};
     jobs_add_item(node->job_table, compaction->job, &item);
+
     compaction->at++;
     jobs_report(node->job_table, compaction->job, (uint64_t)(compaction->at - compaction->first));
     next_family(node);
@@ -116,6 +125,7 @@ void compaction_turn(struct node *node)
         !jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot)) {
         return;
     }
+
     int family = atomic_load(&compaction->wanted);
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;
@@ -123,6 +133,7 @@ void compaction_turn(struct node *node)
     compaction->end = is_all ? STORE_FAMILIES : family + 1;
     compaction->work = (struct node_background_job){
         .lane = NODE_BACKGROUND_COMPACTION, .run = family_run, .done = family_done, .forget = family_forget};
+
     log_info("node", "compaction started", "job=%s family=%s", compaction->job,
              is_all ? "all" : store_family_name((enum store_family)family));
     next_family(node);
@@ -130,6 +141,8 @@ void compaction_turn(struct node *node)
 
 /* ---- node.h: any thread ---------------------------------------------------------------------- */
 
+/* Sets *ret to the family with this name, or to STORE_FAMILIES (all) if name is NULL. The error lists the valid
+ * names. */
 static enum err find_family(const char *name, int *ret, struct why *why)
 {
     struct buf names = BUF_INIT;
@@ -140,6 +153,7 @@ static enum err find_family(const char *name, int *ret, struct why *why)
         if (name != NULL && strcmp(known, name) == 0)
             *ret = i;
     }
+
     enum err err = OK;
     if (*ret < 0)
         err = why_set(why, ERR_BAD_PARAMETER, "there is no family '%.40s': %s", name, buf_string(&names));
@@ -155,6 +169,7 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
         return err;
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
+
     err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
                    node_time_ms(node), ret_id, why);
     if (err == OK) { /* no other compaction job is queued or running, so no other thread sets `wanted` */

@@ -31,8 +31,8 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-/* The most END commands that may be proposed but not yet applied, for all slots together. Without this limit, a backlog of
- * jobs would end at once, and delay sends. */
+/* The most END commands that may be proposed but not yet applied, for all slots together. Without this limit, a
+ * backlog of jobs would end at once, and delay sends. */
 enum { ENDS_MAX = 256 };
 
 /* A job passes through these states in order. It is freed when its END is applied. */
@@ -85,6 +85,7 @@ struct running_job {
     struct left_behind held;                /* what its last sweeps have passed */
 };
 
+/* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
 struct led_slot {
     struct list searching;  /* owned jobs that are DELETING or FORGETTING, oldest first */
     struct list clean;      /* owned jobs that are CLEAN or ENDING */
@@ -211,6 +212,7 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
 static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
     bool is_empty = !has_more && !sweep->has_found && !sweep->has_damage;
+
     free((void *)sweep->next.id.data);
     if (has_more) {
         sweep->next = (struct channel){next.type, copy_of(next.id)};
@@ -218,6 +220,7 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
     } else {
         *sweep = (struct sweep){0};
     }
+
     return is_empty;
 }
 
@@ -227,9 +230,12 @@ static void advance(struct group *group, struct running_job *job)
     assert(job->state == JOB_DELETING || job->state == JOB_FORGETTING);
     assert(job->damage_retry_ms == 0); /* the sweep has skipped no damaged row */
     assert(job->plan == NULL);
+
     job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
     if (job->state != JOB_CLEAN)
         return;
+
+    /* The job needs no further step, so the next slot gets its turn. */
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
     group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
@@ -245,6 +251,7 @@ static bool propose(struct group *group, struct command *command)
         slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
         return false;
     }
+
     slot->proposed = pos.index;
     slot->proposed_ms = group->node->now_ms;
     return true;
@@ -252,6 +259,7 @@ static bool propose(struct group *group, struct command *command)
 
 /* ---- the tasks: *_run runs on a background thread, and *_done on the loop ---------------------- */
 
+/* Reads the running jobs of the slot from the store. */
 static enum err list_jobs_run(const struct group *group, struct task *task)
 {
     task->listed = (struct msg_delete_jobs){0};
@@ -266,7 +274,9 @@ static void list_jobs_done(struct group *group, struct task *task)
     struct led_slot *slot = led_slot_of(group);
     free_jobs(work, &slot->searching, task->applied);
     free_jobs(work, &slot->clean, task->applied);
-    struct list *later = slot->searching.next; /* the listed jobs are inserted before this link */
+
+    /* The jobs that remain are newer than all listed ones. So the listed jobs are inserted before them. */
+    struct list *later = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
         if (row->log_index <= task->applied)
@@ -294,6 +304,7 @@ static enum err skip_damaged(const struct group *group, struct task *task)
     struct msg_selected *found = &task->found;
     struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
     uint32_t count = 0;
+
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *one = &found->channels[i];
         enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &task->why);
@@ -304,6 +315,7 @@ static enum err skip_damaged(const struct group *group, struct task *task)
         else
             return err;
     }
+
     found->channels = kept;
     found->channels_count = count;
     return OK;
@@ -315,43 +327,51 @@ static void skip_held(struct task *task)
     struct msg_selected *found = &task->found;
     struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
     uint32_t count = 0;
+
     for (uint32_t i = 0; i < found->channels_count; i++)
         if (found->channels[i].is_held)
             task->held_messages += found->channels[i].count;
         else
             kept[count++] = found->channels[i];
+
     found->channels = kept;
     found->channels_count = count;
 }
 
+/* Finds the next messages of the job that can be deleted now: not those of held channels, or with damaged rows. */
 static enum err find_messages_run(const struct group *group, struct task *task)
 {
     task->found = (struct msg_selected){0};
     task->held_messages = 0;
+
     enum err err = read_job(group, task, false);
     if (err == OK)
         err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
     if (err != OK)
         return err;
+
     skip_held(task);
     err = skip_damaged(group, task);
-    /* this may be the job's last sweep: read the totals for its END */
+    /* This may be the job's last step, so read the totals for its END. */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
         err = read_job(group, task, true);
     return err;
 }
 
-/* Proposes a DELETE for each channel found. The END of a job that erases starts a purge. If that END may be
- * far off, the last DELETE of each sweep starts one too, with COMMAND_ERASE. */
+/* Proposes a DELETE for each channel that was found, and ends the step. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
     assert(job->state == JOB_DELETING);
     assert(task->query.below_index == job->log_index); /* later messages are not the job's */
+
     if (found->has_damage)
         damage_found(group->node, group->slot);
     job->sweep.has_damage |= found->has_damage;
+
+    /* The END of a job that erases starts a purge. That END is far off if channels must be forgotten first, or rows
+     * repaired. The last DELETE of each sweep then starts a purge too. */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -366,11 +386,15 @@ static void find_messages_done(struct group *group, struct task *task)
         if (!propose(group, &command))
             break;
     }
+
     job->sweep.has_found |= found->channels_count > 0;
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
+
+    /* After a sweep that has skipped damaged rows, give the repair some time. */
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
+
     if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
         job->deletes = task->stored.deletes;
         job->messages = task->stored.messages;
@@ -385,6 +409,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     enum err err = read_job(group, task, false);
     if (err != OK)
         return err;
+
     struct forget_plan *plan = task->plan;
     if (plan == NULL) {
         const struct msg_forgets_query query = {.slot = task->slot,
@@ -395,6 +420,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         arena_init(&plan->arena);
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
+
     plan->next = plan->end;
     plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
@@ -404,6 +430,8 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     return err;
 }
 
+/* Proposes the FORGET commands of this step. Keeps the plan for the next step if it has more, and otherwise ends the
+ * step. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -411,23 +439,29 @@ static void find_channels_done(struct group *group, struct task *task)
     assert(job->state == JOB_FORGETTING);
     assert(job->wants_forget);
     assert(task->plan->end <= forgets->count);
+
     for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
         bool is_last = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
+
+        /* The plan has only what was found in the rows. The rest of the command comes from the job. */
         command.forget.origin = task->stored.origin;
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
+
         if (!propose(group, &command))
             break;
     }
+
     job->sweep.has_found |= forgets->count > 0;
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0;
+
     if (task->plan->end < forgets->count) { /* the next step continues this plan */
         job->plan = task->plan;
         task->plan = NULL;
@@ -477,10 +511,14 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
     bool is_list = task->kind == TASK_LIST_JOBS;
     if (!replica_is_complete(group))
         return TASK_SLOT_DAMAGED;
+
     if (task->err == ERR_CORRUPT)
         return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
+
+    /* ERR_NOT_FOUND is expected from read_job, if the job no longer runs. */
     if (task->err != OK && (is_list || task->err != ERR_NOT_FOUND))
         return TASK_FAILED;
+
     if (group->role != RAFT_LEADER || group->term != task->term)
         return TASK_OLD_TERM;
     if (!is_list && task->job == NULL)
@@ -494,8 +532,10 @@ static void task_done(struct node_background_job *background)
     struct node *node = background->node;
     struct group *group = &node->groups[task->slot];
     struct led_slot *slot = led_slot_of(group);
+
     if (task->err == ERR_CORRUPT)
         damage_found(node, group->slot);
+
     switch (outcome_of(group, task)) {
     case TASK_USABLE:
         tasks[task->kind].done(group, task);
@@ -519,6 +559,7 @@ static void task_done(struct node_background_job *background)
         node_fail(node, task->err, task->why.text);
         break;
     }
+
     node->delete_jobs->is_active = true;
     task_clear(background);
 }
@@ -533,6 +574,7 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     background_submit(group->node, &task->background);
 }
 
+/* Starts the task that finds the job's next messages or channels. The task holds the job's plan while it runs. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->proposed); /* else it would find the same messages again */
@@ -547,6 +589,7 @@ static void start_step(struct group *group, struct task *task, struct running_jo
                                                .below_index = job->log_index,
                                                .next = next,
                                                .next_seq = job->sweep.next_seq};
+
     task->job = job;
     task->plan = job->plan;
     job->plan = NULL;
@@ -573,6 +616,8 @@ static bool share_a_user(struct bytes these, struct bytes those)
 {
     struct bytes one, other;
     bool has_more = selection_next_user(&these, &one) && selection_next_user(&those, &other);
+
+    /* As in a merge, always advance the list whose name is smaller. */
     while (has_more && !bytes_is_equal(one, other))
         has_more =
             bytes_compare(one, other) < 0 ? selection_next_user(&these, &one) : selection_next_user(&those, &other);
@@ -589,10 +634,12 @@ static bool are_rows_needed(const struct led_slot *slot, const struct running_jo
     return false;
 }
 
+/* Proposes the END of a job. If a legal hold has kept anything from being removed, the job ends as held. */
 static enum err propose_end(struct group *group, const struct running_job *job)
 {
     assert(job->state == JOB_CLEAN);
     assert(led_slot_of(group)->listed_term == group->term);
+
     bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
                               .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
@@ -604,6 +651,7 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
+/* Proposes the ENDs that are due in the slot, as far as the slot's part of ENDS_MAX allows. */
 static void end_clean_jobs(struct group *group, const struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
@@ -612,12 +660,15 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     slot->has_more_ends = false;
     if (needs_list(group) || is_listing || !may_work(group))
         return;
+
+    /* Jobs whose END is proposed but not yet applied count towards the limit too. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ends == ends_max) {
             slot->has_more_ends = true;
             return;
         }
+
         if (job->state == JOB_CLEAN) {
             if (are_rows_needed(slot, job))
                 continue;
@@ -625,6 +676,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
                 return;
             job->state = JOB_ENDING;
         }
+
         ends++;
     }
 }
@@ -639,7 +691,10 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     uint64_t nearest = 0;
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
         struct running_job *job = job_at(at);
-        uint64_t distance = job->operator_hash - slot->last_operator - 1; /* wraps around */
+
+        /* The distance wraps around: it is smallest for the next higher hash, and largest for the last operator
+         * itself. */
+        uint64_t distance = job->operator_hash - slot->last_operator - 1;
         if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
             ret = job;
             nearest = distance;
@@ -660,8 +715,10 @@ static bool take_turn(struct group *group, struct task *task)
         free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
         free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
+
     if (!may_work(group))
         return false;
+
     if (needs_list(group)) {
         slot->listed_term = group->term;
         slot->must_list = false;
@@ -669,8 +726,10 @@ static bool take_turn(struct group *group, struct task *task)
         start_task(group, task, TASK_LIST_JOBS);
         return true;
     }
+
     if (group->applied < slot->proposed)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
+
     struct running_job *job = choose_job(slot, now_ms);
     if (job == NULL)
         return false;
@@ -684,10 +743,14 @@ void delete_jobs_turn(struct node *node)
     struct delete_jobs_work *work = node->delete_jobs;
     if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
+
+    /* Go round the slots until one of them has work. If none has, pause until the next second or the next change. */
     uint32_t idle = 0;
     for (; idle < node->groups_count && !take_turn(&node->groups[work->next], &work->task); idle++)
         work->next = (work->next + 1) % node->groups_count;
     work->is_active = idle < node->groups_count;
+
+    /* The ENDs are proposed together: when it is time, or when no slot has other work. */
     for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
         end_clean_jobs(&node->groups[i], &work->task);
     work->is_time_to_end = false;
@@ -724,6 +787,7 @@ void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret
     }
 }
 
+/* Returns whether this step of a DELETE_JOB command (enum delete_job_step) ends the job. */
 static bool ends_job(uint8_t step)
 {
     return step == DELETE_JOB_END || step == DELETE_JOB_END_HELD || step == DELETE_JOB_CANCEL;
@@ -736,9 +800,12 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct led_slot *slot = led_slot_of(group);
     struct command command;
     const struct command_delete_job *change = &command.delete_job;
+
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
     purge_reread(group);
+
+    /* Follow the change in memory if possible. Otherwise the jobs are read from the store again. */
     if (slot->listed_term != group->term || encoded == NULL ||
         command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
         slot->must_list = true;
@@ -757,6 +824,7 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
         list_init(&work->slots[i].searching);
         list_init(&work->slots[i].clean);
     }
+
     arena_init(&work->task.arena);
     work->task.background = (struct node_background_job){
         .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
@@ -769,6 +837,7 @@ void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
         free_jobs(work, &work->slots[i].searching, UINT64_MAX);
         free_jobs(work, &work->slots[i].clean, UINT64_MAX);
     }
+
     plan_free(&work->task.plan);
     arena_done(&work->task.arena);
     free(work->slots);

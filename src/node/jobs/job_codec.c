@@ -19,10 +19,12 @@ struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text)
 
 node_id node_job_owner(struct bytes id)
 {
+    /* An id begins with the id of its node and a hyphen (jobs.h). */
     uint64_t owner = 0;
     size_t at = 0;
     for (; at < id.len && at < 6 && id.data[at] >= '0' && id.data[at] <= '9'; at++)
         owner = owner * 10 + (uint64_t)(id.data[at] - '0');
+
     bool is_ours = at > 0 && at < id.len && id.data[at] == '-' && owner <= WIRE_NODE_ID_MAX;
     return is_ours ? (node_id)owner : 0;
 }
@@ -70,6 +72,8 @@ static void job_fields(struct codec *codec, struct node_job *job)
 {
     summary_fields(codec, job);
     CODEC_ARRAY(codec, job->items, job->items_count, NODE_JOB_ITEMS_MAX, item_fields);
+
+    /* Each item of a compaction must name its family. */
     for (uint32_t i = 0; i < job->items_count && job->kind == NODE_JOB_COMPACTION; i++)
         codec_check(codec, job->items[i].family != NULL);
 }
@@ -114,12 +118,17 @@ static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
 static void overdue_fields(struct codec *codec, struct node_overdue *item)
 {
     codec_u64(codec, &item->ms, UINT64_MAX);
+
+    /* If nothing is overdue, the other fields are left out. */
     if (item->ms == 0)
         return;
+
+    /* The slot can be -1 (none), so it is sent increased by one. */
     uint32_t slot_from_1 = (uint32_t)(item->slot + 1);
     codec_u32(codec, &slot_from_1, SLOTS_MAX);
     if (codec_is_reading(codec))
         item->slot = (int32_t)slot_from_1 - 1;
+
     text_field(codec, &item->blocked_by);
     codec_check(codec, item->blocked_by != NULL);
 }

@@ -27,6 +27,7 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
 
 /* ---- requests of other nodes: loop ----------------------------------------------------------- */
 
+/* Starts to compact the family named in `text`, or all if it is empty. Appends the id of the job to out. */
 static enum err start_compaction(struct node *node, struct bytes text, struct buf *out, struct why *why)
 {
     char family[JOBS_REQUEST_TEXT_MAX + 1] = "";
@@ -34,6 +35,7 @@ static enum err start_compaction(struct node *node, struct bytes text, struct bu
     assert(text.len <= JOBS_REQUEST_TEXT_MAX);
     if (text.len > 0)
         memcpy(family, text.data, text.len);
+
     enum err err = node_start_compaction(node, text.len == 0 ? NULL : family, id, why);
     if (err == OK)
         buf_append_string(out, id);
@@ -44,6 +46,8 @@ enum err jobs_answer(struct node *node, enum node_job_ask ask, struct bytes text
 {
     if (ask == NODE_JOB_ASK_COMPACT)
         return start_compaction(node, text, out, why);
+
+    /* A request to cancel is answered like a request to get, with the job's new state. */
     struct node_job job;
     enum err err = ask == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
     if (err == OK)

@@ -17,14 +17,14 @@
 struct job_record {
     struct node_job view; /* the job as clients see it; view.items is owned */
     uint32_t items_capacity;
-    uint64_t total, done;
+    uint64_t total, done;        /* number of its parts, and of those that are done */
     uint64_t seen_done, seen_ms; /* `done` has equalled seen_done since seen_ms (monotonic); 0: not seen yet */
 };
 
 struct jobs {
     struct mutex lock;
     _Atomic node_id self;
-    uint64_t boot, made;
+    uint64_t boot, made; /* for ids: the node's start counter, and the number of jobs since this start */
     struct job_record items[NODE_JOBS_MAX]; /* oldest first */
     uint32_t count;
 };
@@ -136,6 +136,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
         job->view.kind = kind;
         job->view.slot = slot;
         job->view.created_ms = wall_ms;
+
         (void)snprintf(job->view.id, sizeof(job->view.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
                        jobs->boot, ++jobs->made);
         memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
@@ -174,6 +175,8 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
     for (struct job_record *job = jobs->items; job < jobs->items + jobs->count; job++) {
         if (!is_open(job))
             continue;
+
+        /* Progress has no timestamp of its own: it is noticed here, by comparing with the previous call. */
         if (job->seen_ms == 0 || job->done != job->seen_done) {
             job->seen_done = job->done;
             job->seen_ms = now_ms;
@@ -201,6 +204,8 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 {
     mutex_lock(&jobs->lock);
     const struct job_record *job = find(jobs, bytes_of_string(id));
+
+    /* A job that is no longer in the table has ended, and its work must stop too. */
     bool ret = job == NULL || job->view.state == NODE_JOB_CANCELLED;
     mutex_unlock(&jobs->lock);
     return ret;
@@ -225,9 +230,11 @@ void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, cons
 static void show(const struct job_record *job, uint64_t wall_ms, struct node_job *ret)
 {
     *ret = job->view;
+
     uint64_t parts = NODE_JOB_PROGRESS_MAX;
     uint64_t parts_done = job->total == 0 ? 0 : job->done * parts / job->total;
     ret->progress = (uint32_t)(job->view.state == NODE_JOB_DONE ? parts : parts_done);
+
     if (job->view.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->view.started_ms) {
         uint64_t spent_ms = wall_ms - job->view.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
@@ -240,6 +247,8 @@ bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena
     const struct job_record *job = find(jobs, id);
     if (job != NULL) {
         show(job, wall_ms, ret);
+
+        /* Copy the items, because the job can change or be dropped once the lock is released. */
         size_t size = job->view.items_count * sizeof(struct node_job_item);
         ret->items = arena_alloc(arena, size + 1);
         if (size > 0)
@@ -254,6 +263,8 @@ uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, str
     mutex_lock(&jobs->lock);
     uint32_t count = jobs->count;
     *ret = arena_alloc(arena, count * sizeof(struct node_job) + 1);
+
+    /* The list has the newest job first, unlike the table. */
     for (uint32_t i = 0; i < count; i++) {
         struct node_job *job = &(*ret)[count - 1 - i];
         show(&jobs->items[i], wall_ms, job);
@@ -265,16 +276,20 @@ uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, str
 
 void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
 {
+    /* The id comes from a client: it has no NUL, and can have any length. */
     char text[NODE_JOB_ID_BYTES];
     size_t len = id.len < sizeof(text) - 1 ? id.len : sizeof(text) - 1;
     memcpy(text, len == 0 ? (const uint8_t *)"" : id.data, len);
     text[len] = '\0';
+
+    /* An id is "<node>-<boot>-<number>". */
     uint64_t node = 0, boot = 0, number = 0;
     int parts = sscanf(text, "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &node, &boot, &number);
     if (parts == 3 && node != jobs->self) {
         (void)why_set(why, ERR_NOT_FOUND, "job '%s' belongs to node %" PRIu64 ": ask that node", text, node);
         return;
     }
+
     mutex_lock(&jobs->lock);
     if (jobs->count == 0) {
         (void)why_set(why, ERR_NOT_FOUND, "there is no job '%s': node %" PRIu64 " has had no jobs since it started",
@@ -301,6 +316,8 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
         job->view.ended_ms = wall_ms;
     }
     mutex_unlock(&jobs->lock);
+
+    /* jobs_why_absent takes the lock itself. */
     if (err == ERR_NOT_FOUND)
         jobs_why_absent(jobs, id, why);
     return err;
