@@ -37,6 +37,7 @@ void notifications_free(struct node *node)
     free(node->notifier);
 }
 
+/* Returns the item of `places` for the slot and origin (local or remote) of a notification. */
 static uint32_t *place_of(struct notifier *notifier, struct node_notification notification)
 {
     return &notifier->places[2 * notification.slot + notification.is_remote];
@@ -50,6 +51,8 @@ void notifications_add(struct node *node, struct node_notification notification)
         notifier->notifications[notifier->notifications_count++] = notification;
         *place = notifier->notifications_count;
     }
+
+    /* Merge the range into the one that is already queued for the slot. */
     struct node_notification *queued = &notifier->notifications[*place - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;
@@ -77,10 +80,12 @@ void node_notify_listener(struct node *node)
     struct notifier *notifier = node->notifier;
     if (notifier->notifications_count == 0 && !notifier->has_ended_call)
         return;
+
     mutex_lock(&notifier->lock);
     if (notifier->on_notification != NULL)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
     mutex_unlock(&notifier->lock);
+
     notifier->has_ended_call = false;
     while (notifier->notifications_count > 0)
         *place_of(notifier, notifier->notifications[--notifier->notifications_count]) = 0;
@@ -93,7 +98,7 @@ bool node_visit_changed(struct node *node, struct node_notification notification
                                                       notification.through, on_changed, arg);
 }
 
-/* Callback that sets the channel hash at arg to 0 if that channel has changed. */
+/* Callback for node_visit_changed: sets the channel hash at arg to 0 if that channel has changed. */
 static void clear_if_changed(void *arg, uint64_t channel, uint64_t index)
 {
     uint64_t *wanted = arg;
@@ -102,6 +107,7 @@ static void clear_if_changed(void *arg, uint64_t channel, uint64_t index)
         *wanted = 0;
 }
 
+/* Returns whether the entries of `notification` may have changed the channel. channel 0 stands for any channel. */
 static bool may_have(struct node *node, struct node_notification notification, uint64_t channel)
 {
     return notification.through > notification.after &&
@@ -112,6 +118,8 @@ bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64
 {
     if (may_have(node, (struct node_notification){slot, index, .through = node_applied_index(node, slot)}, channel))
         return true;
+
+    /* If the replica here cannot be read, the changes that another node has reported count too. */
     return !replica_may(node_group(node, slot), REPLICA_READ) &&
            may_have(node, (struct node_notification){slot, index, subscriptions_heard(node, slot), .is_remote = true},
                     channel);

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Wakes readers that wait for a slot that this node does not follow: it cannot read the slot, or its replica has no
- * leader. The node subscribes to the slot at its leader,
- * which then sends NOTIFICATION frames with the hashes of the channels that each applied entry changes.
+ * leader. The node subscribes to the slot at its leader, which then sends NOTIFICATION frames with the hashes of the
+ * channels that each applied entry changes.
  *
  * A subscription names the last log index that the subscriber has heard of, and is repeated every second. The
  * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new
  * leader or a moved slot, the next subscription asks for what is missing. If the leader no longer knows which
  * channels have changed, all readers of the slot are woken.
  *
- * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes, the
- * node also subscribes at the other replicas, one after the other. So it need not know why a node is silent. */
+ * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes,
+ * the node also subscribes at the other replicas, one after the other. So it need not know why a node is silent. */
 #include "node/notifications/subscriptions.h"
 
 #include <stdlib.h>
@@ -29,26 +29,26 @@ static_assert(FRAME_SLOTS * (NOTIFICATION_CHANGES_MAX + 2) * 20 <= WIRE_NOTIFICA
 
 /* This node's subscription to one slot. */
 struct subscription {
-    atomic_uint_fast64_t wanted_until_ms;
-    bool is_active;       /* readers wait, and this node does not follow the slot */
-    node_id source;       /* the node that should send the notifications; 0: none */
-    node_id fallback;     /* another replica, asked until `source` answers; 0: none */
-    uint64_t answered_ms; /* when the last answer came, or the wait for one began */
+    atomic_uint_fast64_t wanted_until_ms; /* readers want notifications until this time. Thread: any */
+    bool is_active;                       /* readers wait, and this node does not follow the slot */
+    node_id source;                       /* the node that should send the notifications; 0: none */
+    node_id fallback;                     /* another replica, asked until `source` answers; 0: none */
+    uint64_t answered_ms;                 /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. `ring` has all changes of the entries in (after, heard]. */
     raft_index after, heard;
     struct wire_change *ring; /* owned; change n is at n % NOTIFICATION_CHANGES_MAX. NULL until the first change */
-    uint64_t added;
+    uint64_t added;           /* number of changes that were ever added to the ring */
 };
 
 /* Another node that has subscribed here. */
 struct subscriber {
     node_id id;
-    uint64_t until_ms;
+    uint64_t until_ms; /* the subscription ends at this time, unless it is renewed */
     struct subscribed_slot {
         slot_id slot;
-        raft_index index;
-        bool is_answered;
-    } *slots; /* owned */
+        raft_index index; /* the subscriber knows the changes up to this log index */
+        bool is_answered; /* publish has handled the slot since the subscription arrived */
+    } *slots;             /* owned */
     uint32_t slots_count;
 };
 
@@ -75,6 +75,7 @@ void subscriptions_free(struct node *node)
         free(all->slots[i].ring);
     for (uint32_t i = 0; i < all->subscribers_count; i++)
         free(all->subscribers[i].slots);
+
     mutex_done(&all->lock);
     free(all->slots);
     free(all);
@@ -87,6 +88,7 @@ static void send_notification(struct node *node, node_id to, struct wire_notific
     struct buf body = BUF_INIT;
     if (notification->slots_count == 0)
         return;
+
     notification_encode(&body, notification);
     if (!node->world.send_frame(node->world.arg, to, FRAME_NOTIFICATION, buf_bytes(&body)))
         STAT_ADD(node, packets_dropped_total, 1);
@@ -104,19 +106,23 @@ static bool follows(const struct group *group)
 
 void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 {
+    /* Extend the subscription, unless it lasts long enough already. Other threads may do the same at once. */
     atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
     uint64_t before_ms = atomic_load(wanted);
     do {
         if (before_ms > until_ms)
             return;
     } while (!atomic_compare_exchange_weak(wanted, &before_ms, until_ms + NODE_SUBSCRIPTION_MS));
+
+    /* If the subscription had ended, the reader should not wait for the next tick. */
     if (before_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_due, true);
         node->world.wake(node->world.arg);
     }
 }
 
-/* Returns the next replica after slot->fallback that is up and is not asked already, or 0. */
+/* Returns the replica that follows slot->fallback by id, wrapping around. Skips this node, slot->source and nodes
+ * that are down. Returns 0 if none is left. */
 static node_id next_fallback(const struct group *group, const struct subscription *slot)
 {
     node_id first = 0;
@@ -138,11 +144,14 @@ static bool choose_sources(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         struct subscription *slot = &node->subscriptions->slots[i];
+
         bool was_active = slot->is_active;
         slot->is_active = atomic_load(&slot->wanted_until_ms) > node->now_ms && !follows(group);
         node_id source = slot->is_active ? group_route(group) : 0;
         ret |= source != slot->source;
         slot->source = source;
+
+        /* After a long silence, ask the next replica in addition to the source. */
         if (!slot->is_active || !was_active) {
             slot->fallback = 0;
             slot->answered_ms = node->now_ms;
@@ -151,19 +160,23 @@ static bool choose_sources(struct node *node)
             slot->answered_ms = node->now_ms;
             ret = true;
         }
+
+        /* A replica that can be read, but has lost its leader, has itself reported the changes that it has applied. */
         if (slot->is_active && replica_may(group, REPLICA_READ) && slot->heard < group->applied) {
             mutex_lock(&node->subscriptions->lock);
-            slot->after = slot->heard = group->applied; /* the replica has reported the changes up to here */
+            slot->after = slot->heard = group->applied;
             mutex_unlock(&node->subscriptions->lock);
         }
     }
     return ret;
 }
 
+/* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. */
 static void subscribe(struct node *node)
 {
     struct wire_slot_notification *slots = arena_alloc(&node->scratch, node->groups_count * sizeof(*slots));
     node->subscriptions->renewed_ms = node->now_ms;
+
     for (uint32_t p = 0; p < node->peers_count; p++) {
         struct wire_notification notification = {.is_subscription = true, .slots = slots};
         for (slot_id i = 0; i < node->groups_count; i++) {
@@ -176,10 +189,13 @@ static void subscribe(struct node *node)
     }
 }
 
+/* Adds a change to the ring. The caller holds the lock. */
 static void add_change(struct subscription *slot, struct wire_change change)
 {
     if (slot->ring == NULL)
         slot->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*slot->ring));
+
+    /* The change replaces the oldest one, so the ring is complete only after that one's log index. */
     struct wire_change *oldest = &slot->ring[slot->added++ % NOTIFICATION_CHANGES_MAX];
     slot->after = MAX(slot->after, oldest->index);
     *oldest = change;
@@ -190,15 +206,19 @@ static void take_notification(struct node *node, node_id from, const struct wire
 {
     struct subscription *slot = &node->subscriptions->slots[notification->slot];
     raft_index heard_before = slot->heard;
+
+    /* Any answer ends the silence. If it comes from the source, the fallback is not needed. */
     slot->answered_ms = node->now_ms;
     if (from == slot->source)
         slot->fallback = 0;
+
     if (!slot->is_active || notification->through <= heard_before)
         return;
     if (notification->after > heard_before) { /* a frame was lost: subscribe again */
         atomic_store(&node->subscriptions->is_due, true);
         return;
     }
+
     mutex_lock(&node->subscriptions->lock);
     for (uint32_t i = 0; i < notification->changes_count; i++)
         if (notification->changes[i].index > heard_before)
@@ -207,6 +227,7 @@ static void take_notification(struct node *node, node_id from, const struct wire
         slot->after = notification->through; /* the ring lacks the changes up to here */
     slot->heard = notification->through;
     mutex_unlock(&node->subscriptions->lock);
+
     const struct node_notification changed = {
         .slot = notification->slot, .after = heard_before, .through = notification->through, .is_remote = true};
     notifications_add(node, changed);
@@ -225,7 +246,11 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
 {
     const struct subscription *slot = &node->subscriptions->slots[notification.slot];
     mutex_lock(&node->subscriptions->lock);
+
+    /* The ring is complete only after slot->after. */
     bool is_known = slot->after <= notification.after;
+
+    /* Visit the changes from the newest to the oldest. */
     for (uint64_t n = slot->added; is_known && n > 0 && slot->added - n < NOTIFICATION_CHANGES_MAX; n--) {
         struct wire_change change = slot->ring[(n - 1) % NOTIFICATION_CHANGES_MAX];
         if (change.index <= notification.after)
@@ -233,12 +258,14 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
         if (change.index <= notification.through)
             on_changed(arg, change.channel, change.index);
     }
+
     mutex_unlock(&node->subscriptions->lock);
     return is_known;
 }
 
 /* ---- other nodes subscribe ------------------------------------------------------------------- */
 
+/* Records the subscription of another node. It replaces that node's previous one. */
 static void take_subscription(struct node *node, node_id from, const struct wire_notification *notification)
 {
     struct subscriptions *all = node->subscriptions;
@@ -249,6 +276,7 @@ static void take_subscription(struct node *node, node_id from, const struct wire
         return; /* the array is full of former members; their subscriptions will expire */
     if (at == all->subscribers_count)
         all->subscribers[all->subscribers_count++].slots = NULL;
+
     free(all->subscribers[at].slots);
     struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
@@ -262,6 +290,7 @@ struct change_list {
     uint32_t count; /* all changes, including those that did not fit into the array */
 };
 
+/* Callback for msg_visit_changed: adds a change to the struct change_list at arg. */
 static void list_change(void *arg, uint64_t channel, uint64_t index)
 {
     struct change_list *list = arg;
@@ -269,19 +298,25 @@ static void list_change(void *arg, uint64_t channel, uint64_t index)
         list->changes[list->count - 1] = (struct wire_change){channel, index};
 }
 
+/* Returns a notification of the slot's changes after the log index `after`. The changes are in the scratch arena. */
 static struct wire_slot_notification notification_after(struct group *group, raft_index after)
 {
     struct wire_slot_notification ret = {group->slot, after, .through = group->applied};
     struct change_list list;
     list.count = 0;
+
+    /* If the changes are not known or are too many, none is listed. The subscriber then wakes all readers of the
+     * slot. */
     ret.is_listed = msg_visit_changed(group->node->msg, group->slot, after, group->applied, list_change, &list) &&
                     list.count <= NOTIFICATION_CHANGES_MAX;
     ret.changes_count = ret.is_listed ? list.count : 0;
+
     struct bytes changes = bytes_of(list.changes, ret.changes_count * sizeof(*ret.changes));
     ret.changes = (const void *)arena_copy(&group->node->scratch, changes).data;
     return ret;
 }
 
+/* Notifies a subscriber of the entries that were applied since its last notification. */
 static void publish(struct node *node, struct subscriber *subscriber)
 {
     struct wire_slot_notification slots[FRAME_SLOTS];
@@ -292,13 +327,16 @@ static void publish(struct node *node, struct subscriber *subscriber)
             slots[notification.slots_count++] = notification_after(group, sent->index);
             sent->index = group->applied;
         } else if (!sent->is_answered && follows(group)) {
+            /* Nothing has changed. Answer anyway, or the subscriber would turn to another replica. */
             slots[notification.slots_count++] =
                 (struct wire_slot_notification){sent->slot, sent->index, sent->index, .is_listed = true};
         }
         sent->is_answered = true;
+
         if (notification.slots_count == FRAME_SLOTS)
             send_notification(node, subscriber->id, &notification);
     }
+
     send_notification(node, subscriber->id, &notification);
 }
 
@@ -308,11 +346,13 @@ enum err subscriptions_receive(struct node *node, node_id from, struct bytes bod
 {
     struct wire_notification notification;
     enum err err = notification_decode(body, &node->scratch, &notification, why);
+
     for (uint32_t i = 0; err == OK && i < notification.slots_count; i++)
         if (notification.slots[i].slot >= node->groups_count)
             return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", notification.slots[i].slot);
     if (err != OK || notification.slots_count == 0)
         return err;
+
     if (notification.is_subscription)
         take_subscription(node, from, &notification);
     for (uint32_t i = 0; !notification.is_subscription && i < notification.slots_count; i++)
@@ -326,6 +366,7 @@ void subscriptions_turn(struct node *node, bool has_ticked)
     bool is_due = atomic_exchange(&all->is_due, false) || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if ((is_due || has_ticked) && (choose_sources(node) || is_due))
         subscribe(node);
+
     for (uint32_t i = all->subscribers_count; i-- > 0;) {
         if (node->now_ms < all->subscribers[i].until_ms) {
             publish(node, &all->subscribers[i]);
