@@ -40,7 +40,8 @@ enum {
 };
 #define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
 
-/* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this node. */
+/* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this
+ * node. */
 struct cluster_time {
     bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
     int64_t step_ms;                /* rule 2: the offset that the majority reported last */
@@ -67,6 +68,8 @@ static uint64_t boot_now(const struct node *node)
     return node->world.boot_ms(node->world.arg);
 }
 
+/* Returns the offset of a wall clock that showed wall_ms at the time boot_ms. The limit keeps a wrong clock from
+ * causing an overflow. */
 static int64_t offset_of(uint64_t wall_ms, uint64_t boot_ms)
 {
     return (int64_t)(MIN(wall_ms, TIME_LAST_MS)) - (int64_t)boot_ms;
@@ -84,13 +87,16 @@ static bool is_near(int64_t a, int64_t b)
 
 /* ---- the members' clocks --------------------------------------------------------------------- */
 
+/* Returns whether the peer has reported its clock within the last within_ms. */
 static bool is_heard(const struct node *node, const struct peer *peer, uint64_t within_ms)
 {
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
 }
 
+/* Sends a CLOCK frame. answered_ms is the asked_ms of the request that it answers, or 0 for a new request. */
 static void send_clock(struct node *node, const struct peer *peer, uint64_t answered_ms)
 {
+    /* An answer also asks back if this node lacks a recent clock of the peer. */
     bool asks = answered_ms == 0 || !is_heard(node, peer, TIME_FRESH_MS);
     struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
                                 .last_backup_ms = node_last_backup_ms(node, NODE_BACKUP_ANY),
@@ -98,6 +104,7 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
                                 .answered_ms = answered_ms,
                                 .wall_ms = node->world.wall_ms(node->world.arg),
                                 .trusted_ms = node->time->trusted_ms};
+
     struct buf body = BUF_INIT;
     frame_put_clock(&body, &clock);
     /* If the frame is lost, the next exchange repeats the request. */
@@ -111,12 +118,18 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     uint64_t boot_ms = boot_now(node), trip_ms = boot_ms - clock->answered_ms;
     if (peer == NULL || from == node->options.id)
         return;
+
+    /* answered_ms is the time at which this node asked. Assume that the peer read its clock halfway through the
+     * round trip. */
     bool is_answer = clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
     if (is_answer) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
         peer->trusted_ms = MIN(clock->trusted_ms, TIME_LAST_MS);
         peer->clock_heard_ms = boot_ms;
     }
+
+    /* An answer that came too late is not answered. Otherwise two nodes with a slow link would ask each other
+     * forever. */
     if (clock->asked_ms != 0 && (is_answer || clock->answered_ms == 0))
         send_clock(node, peer, clock->asked_ms);
 }
@@ -134,6 +147,7 @@ static bool is_full_member(const struct peer *peer)
     return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
+/* Collects the recent clocks of the members, including this node's, and finds whether a majority of them agrees. */
 static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
@@ -150,11 +164,13 @@ static struct poll take_poll(const struct node *node)
             ret.members++;
         }
     }
+
     qsort(clocks, ret.heard, sizeof(clocks[0]), compare);
     ret.median_ms = clocks[ret.heard / 2];
     uint32_t agreeing = 0;
     for (uint32_t i = 0; i < ret.heard; i++)
         agreeing += is_near(clocks[i], ret.median_ms);
+
     ret.is_agreed = agreeing * 2 > ret.members;
     if (!ret.is_agreed)
         ret.median_ms = own_offset(node);
@@ -168,6 +184,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     int64_t offset_ms = atomic_load(&node->clock.offset_ms), by_ms = poll->median_ms - offset_ms;
+
+    /* Rule 2: time how long the majority has reported the same step. A different step begins the wait again. */
     bool is_step = poll->is_agreed && time->has_time && !is_near(by_ms, 0);
     if (!is_step)
         time->step_since_ms = 0;
@@ -175,12 +193,17 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         time->step_since_ms = boot_now(node);
     time->step_ms = poll->median_ms;
     bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
+
     bool is_confirmed = poll->is_agreed && !must_wait;
     if (is_confirmed && is_step)
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
+
+    /* Until a majority has agreed for the first time, the node follows the poll at once. */
     if (!time->has_time || is_confirmed) /* correct only half of a small difference, to smooth measurement errors */
         atomic_store(&node->clock.offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
     time->has_time |= is_confirmed;
+
+    /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
     bool is_behind = must_wait && by_ms > 0;
     atomic_store(&node->clock.is_known, time->has_time && !is_behind);
     return is_confirmed;
@@ -193,6 +216,7 @@ static void follow_brake(struct node *node, const struct poll *poll)
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
     bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
+
     if (has_jumped && !time->is_braked) {
         uint64_t days = (now_ms - poll->trusted_ms) / TIME_DAY_MS;
         log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "days=%" PRIu64,
@@ -205,6 +229,7 @@ static void follow_brake(struct node *node, const struct poll *poll)
     } else if (!has_jumped && time->is_braked) {
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
     }
+
     time->is_braked = has_jumped;
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }
@@ -217,26 +242,33 @@ static void follow_lack(struct node *node, const struct poll *poll)
         time->lack_since_ms = 0;
     else if (time->lack_since_ms == 0)
         time->lack_since_ms = boot_now(node);
+
     bool is_lacking = time->lack_since_ms != 0 && boot_now(node) - time->lack_since_ms > TIME_LACK_MS;
     if (is_lacking == node->clock.is_lacking)
         return;
+
+    /* disk_report passes to the Raft cores whether this node may lead. */
     node->clock.is_lacking = is_lacking;
     disk_report(node);
 }
 
+/* Stores the trusted time if it has changed by TIME_STORE_MS, so that the brake also works after a restart. */
 static void store_trusted(struct node *node)
 {
     struct cluster_time *time = node->time;
     if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS)
         return;
+
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
     store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
+
     time->stored_ms = time->trusted_ms;
 }
 
+/* Raises or ends the alarms clock_unconfirmed and clock_wrong. */
 static void report(struct node *node, const struct poll *poll, bool is_confirmed)
 {
     const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
@@ -253,6 +285,8 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
                    poll->members / 2 + 1, poll->members, TIME_STEP_MS / 1000, poll->heard,
                    hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
     }
+
+    /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */
     int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms));
     if (is_near(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
@@ -264,6 +298,7 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
     }
 }
 
+/* Applies all rules to the latest clocks of the members, and publishes the result in node->clock. */
 static void judge(struct node *node)
 {
     struct cluster_time *time = node->time;
@@ -273,10 +308,12 @@ static void judge(struct node *node)
      * theirs. */
     if (poll.trusted_ms == 0 && poll.heard < poll.members && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
+
     if (is_confirmed)
         follow_brake(node, &poll);
     bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
+
     follow_lack(node, &poll);
     store_trusted(node);
     report(node, &poll, is_confirmed);
@@ -292,6 +329,7 @@ bool time_turn(struct node *node)
     struct cluster_time *time = node->time;
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
+
     bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= (time->has_time ? TIME_ASK_MS : TIME_ASK_FIRST_MS);
     if (is_due) {
         time->asked_ms = boot_ms;
@@ -299,6 +337,8 @@ bool time_turn(struct node *node)
             if (node->peers[i].member.id != node->options.id)
                 send_clock(node, &node->peers[i], 0);
     }
+
+    /* An operator who clears the alarm accepts the current time (rule 4). */
     bool is_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
     if (is_cleared) {
         time->is_braked = false;
@@ -310,6 +350,7 @@ bool time_turn(struct node *node)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)
         judge(node);
+
     return time_is_known(node) && !was_known;
 }
 
@@ -335,6 +376,7 @@ enum err time_boot(struct node *node, struct why *why)
         node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_LAST_MS);
     }
     store_value_done(&value);
+
     return err == OK || err == ERR_NOT_FOUND ? OK
                                              : why_set(why, err, "cannot read the time at which this node last ran");
 }

@@ -6,7 +6,8 @@
  * The time is in no Raft log. So every node has it, whichever slots it holds, and also without a majority. A restore
  * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older.
  *
- * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have stopped. */
+ * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
+ * stopped. */
 #include "node/time/last_backup.h"
 
 #include <stdlib.h>
@@ -33,6 +34,7 @@ struct last_backup {
     struct disk_task task;
 };
 
+/* Returns time_ms, or 0 if it lies in the future. */
 static uint64_t unless_future(const struct node *node, uint64_t time_ms)
 {
     return time_ms > node_time_ms(node) + FUTURE_MS ? 0 : time_ms;
@@ -61,6 +63,7 @@ void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t en
         time->known_ms = ended_ms;
 }
 
+/* Adds the times to the batch. Thread: disk */
 static enum err store_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     (void)why;
@@ -78,7 +81,10 @@ static void store_done(struct disk_task *task)
     struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
         atomic_store(&backup->times[kind].stored_ms, backup->times[kind].storing_ms);
+
     backup->is_storing = false;
+
+    /* The other members learn the new times with the next CLOCK frame. */
     time_exchange_soon(backup->node);
 }
 
@@ -90,6 +96,8 @@ static void store_forget(struct disk_task *task)
 void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
+
+    /* Take the times that clients have reported on other threads. */
     bool has_changed = false;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
         struct backup_time *time = &backup->times[kind];
@@ -97,6 +105,7 @@ void last_backup_turn(struct node *node)
             last_backup_hear(node, kind, atomic_exchange(&time->told_ms, 0));
         has_changed |= time->known_ms != atomic_load(&time->stored_ms);
     }
+
     if (backup->is_storing || !has_changed)
         return;
 
@@ -126,6 +135,7 @@ enum err last_backup_boot(struct node *node, struct why *why)
     struct bytes bytes;
     store_value_init(&value);
     enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
+
     if (err == OK) {
         struct reader reader = reader_of(bytes);
         for (struct backup_time *time = backup->times; time < backup->times + NODE_BACKUP_KINDS; time++) {
