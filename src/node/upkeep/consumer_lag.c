@@ -22,11 +22,12 @@ struct consumer_lag {
     struct node_background_job job;
     bool is_busy; /* the call or the job is pending, and owns `found` and `is_measured` */
     bool is_measured;
-    struct oldest found, published;
-    uint64_t measured_ms;
+    struct oldest found, published; /* results of the running measurement, and of the last successful one */
+    uint64_t measured_ms;           /* monotonic: when the last measurement began */
 };
 
-/* Thread: background */
+/* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed. Thread:
+ * background */
 static void measure_slot(struct consumer_lag *lag, const struct consumers *consumers, slot_id slot)
 {
     struct consumer_progress progress[CONSUMERS_MAX];
@@ -34,9 +35,11 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct arena arena;
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
+
     const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, consumers->count}};
     arena_init(&arena);
     enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */
+
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
         uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
         if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))
@@ -45,7 +48,7 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     arena_done(&arena);
 }
 
-/* Thread: background */
+/* Takes the consumers from the call's answer, and measures each slot that this node leads. Thread: background */
 static void measure(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
@@ -53,11 +56,13 @@ static void measure(struct node_background_job *job)
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
+
     lag->found = (struct oldest){0};
     lag->is_measured = node_answer(node, &lag->call, 0, &arena, &answer, NULL) == OK;
     for (slot_id slot = 0; lag->is_measured && answer.consumers.count > 0 && slot < node->groups_count; slot++)
         if (node->groups[slot].role == RAFT_LEADER)
             measure_slot(lag, &answer.consumers, slot);
+
     arena_done(&arena);
 }
 
@@ -77,6 +82,7 @@ static void measured(struct node_background_job *job)
     end_measurement(job);
 }
 
+/* Called when slot 0, which has the consumers, may be read. Starts the measurement in the background. */
 static void may_read(struct node_call *call, void *arg)
 {
     struct consumer_lag *lag = arg;
@@ -102,10 +108,12 @@ void consumer_lag_second(struct node *node)
     if (lag->is_busy || node->now_ms - lag->measured_ms < NODE_CONSUMERS_INTERVAL_MS)
         return;
     lag->measured_ms = node->now_ms;
+
     if (!leads_any(node)) {
         lag->published = (struct oldest){0};
         return;
     }
+
     lag->node = node;
     lag->is_busy = true;
     lag->call = (struct node_call){.kind = NODE_CALL_READ,
@@ -113,6 +121,7 @@ void consumer_lag_second(struct node *node)
                                    .on_done = may_read,
                                    .arg = lag,
                                    .read = {.queries = &lag->query, .queries_count = 1}};
+
     if (replica_may(&node->groups[0], REPLICA_READ))
         may_read(&lag->call, lag); /* read locally: slightly stale cursors are good enough */
     else if (node_submit(node, &lag->call, NULL) != OK)
@@ -124,6 +133,7 @@ void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
     const struct oldest *published = &node->upkeep->consumer_lag->published;
     int64_t lag_ms = published->since_ms == 0 ? 0 : (int64_t)(node_time_ms(node) - published->since_ms);
     ret->consumer_lag_s = lag_ms > 0 ? (uint64_t)lag_ms / 1000 : 0;
+
     if (published->since_ms != 0)
         overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)published->slot, lag_ms, "unconfirmed");
 }

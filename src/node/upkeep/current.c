@@ -17,10 +17,14 @@ void current_second(struct group *group, uint64_t time_ms)
         upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
     if (!is_due || !time_is_known(node) || replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
+
+    /* A replica that has been out of touch for long keeps its old record. */
     struct raft_status status;
     raft_status(group->raft, &status);
     if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms)
         return;
+
+    /* Date the record back to when the replica last had every committed entry, rounded to the earlier tick. */
     uint64_t stale_ms = (status.stale_ticks + 1) * node->options.tick_ms;
     store_put_current(disk_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
     upkeep->current_ms = node->now_ms;

@@ -15,6 +15,7 @@
 
 enum { INTERVAL_MAX_MS = 60000, FUTURE_MS = 60000 };
 
+/* Loads the slot's state into the cache, for reads_pass. */
 static void read_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
@@ -22,14 +23,17 @@ static void read_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; the loop's own read reports the error */
 }
 
+/* Proposes a new generation if one is due. now_ms is the cluster time, and node->now_ms the monotonic time. */
 void dedup_generation_second(struct group *group, uint64_t now_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
     uint64_t interval_ms = quarter_ms / 8 < INTERVAL_MAX_MS ? quarter_ms / 8 : INTERVAL_MAX_MS;
+
     if (group->role != RAFT_LEADER || !time_is_trusted(node))
         upkeep->future_ms = 0;
+
     if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
         node->now_ms - upkeep->generation_ms < interval_ms) {
         return;
@@ -37,6 +41,7 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     if (!time_is_trusted(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
         return;
     upkeep->generation_ms = node->now_ms;
+
     struct msg_slot_state state;
     struct why why;
     enum err err = msg_get_slot_state(node->msg, group->slot, &state, &why);
@@ -46,11 +51,14 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         node_fail(node, err, why.text);
     if (err != OK)
         return;
+
+    /* Track how long the newest generation has been dated in the future. */
     if (state.dedup_started_ms < now_ms + quarter_ms)
         upkeep->future_ms = 0;
     else if (upkeep->future_ms == 0)
         upkeep->future_ms = node->now_ms;
     bool is_future = upkeep->future_ms != 0 && node->now_ms - upkeep->future_ms >= FUTURE_MS;
+
     if (state.dedup_rows > 0 && (now_ms >= state.dedup_started_ms + quarter_ms || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
         struct raft_pos pos;

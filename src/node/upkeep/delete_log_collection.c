@@ -44,6 +44,7 @@
 
 enum { LACKED_LOG_MS = 600000 }; /* interval of the log line about records that a member lacks */
 
+/* How far the two floors can rise, and what keeps them from rising further. */
 struct collection_plan {
     raft_index floor_before, floor_after;
     raft_index requested_before, requested_after; /* the floor of requested deletes */
@@ -55,6 +56,7 @@ struct collection_plan {
     bool has_more;              /* the scan stopped at its limit, and more records may be removable */
 };
 
+/* What limits the removal of records. */
 struct bounds {
     raft_index front;     /* no record is at or below this log index */
     raft_index confirmed; /* applied by every member */
@@ -67,6 +69,7 @@ static void find_bounds(struct group *group, const struct raft_status *status, s
     const struct node *node = group->node;
     *ret = (struct bounds){.confirmed = group->applied, .here = group->applied};
     ret->young_ms = node_ago_ms(node, node->options.delete_log_retention_ms);
+
     for (uint32_t i = 0; i < status->peers_count; i++)
         if (status->peers[i].applied < ret->confirmed)
             ret->confirmed = status->peers[i].applied;
@@ -81,8 +84,8 @@ static raft_index known_front(const struct group *group)
     return front->term == group->term ? front->index : 0;
 }
 
-/* Given that no record is at or below `known`, finds the highest log index up to the floor for which that is true.
- * Thread: any */
+/* Finds the front of the delete log: the highest log index, at most `floor`, up to which no record is left. The
+ * search begins after `known`, an earlier result or 0. Thread: any */
 static enum err find_front(struct node *node, slot_id slot, raft_index known, raft_index floor, raft_index *ret)
 {
     struct msg_deletes_sum first;
@@ -92,7 +95,7 @@ static enum err find_front(struct node *node, slot_id slot, raft_index known, ra
     return err;
 }
 
-/* Thread: background */
+/* The first search of a term for the front. Thread: background */
 static void search_run(struct node_background_job *job)
 {
     struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
@@ -117,6 +120,7 @@ static void search_forget(struct node_background_job *job)
     CONTAINER_OF(job, struct removed_front, job)->is_searching = false;
 }
 
+/* Loads the slot's state into the cache, for reads_pass. */
 static void read_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
@@ -137,6 +141,8 @@ static bool prepare_front(struct group *group)
 
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
+
+    /* If no record is left below the floor, the background search is not needed. */
     if (err != OK || state.delete_log_count == state.above_floor_count) { /* make_plan reports the error */
         front->term = group->term;
         front->index = 0;
@@ -155,8 +161,8 @@ static bool prepare_front(struct group *group)
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
-/* If the first records after `front` are dated in the future, finds by bisection the first record that is not.
- * Sets *ret to its log index if it is older than young_ms, and otherwise to 0. */
+/* Finds the first record after `front` that is not dated in the future. Sets *ret to its log index if it is older
+ * than young_ms, and otherwise to 0. The records before an old one count as old too, whatever their dates. */
 static enum err find_old_successor(struct node *node, slot_id slot, raft_index front, uint64_t young_ms,
                                    raft_index *ret)
 {
@@ -165,6 +171,8 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     uint64_t now_ms = node_time_ms(node);
     enum err err = OK;
     *ret = 0;
+
+    /* Search by bisection. The first probe is at `low`, because usually no record is dated in the future. */
     for (raft_index low = front + 1, high = applied.index, at = low; err == OK && low <= high;
          at = low + (high - low) / 2) {
         struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, at, high);
@@ -187,11 +195,13 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
 {
     raft_index old_to;
     enum err err = find_old_successor(group->node, group->slot, bounds->front, bounds->young_ms, &old_to);
+
     struct store_iter *iter =
         store_iter_delete_log(group->node->store, NULL, group->slot, NULL, bounds->front + 1, bounds->here);
     raft_index must_stay = bounds->here + 1; /* the log index from which records are young, or have not been read */
     raft_index unneeded = MAX(bounds->confirmed, plan->floor_before); /* no member needs a record up to this index */
     *ret_by_age = 0;
+
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
@@ -199,22 +209,28 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
             must_stay = record->log_index;
             break;
         }
+
+        /* The scan ends at its limit, and the records after this one have not been read. */
         if (seen == NODE_COLLECT_MAX_RECORDS)
             must_stay = record->log_index + 1;
         if (is_dated_old && plan->due_ms == 0)
             plan->due_ms = bounds->young_ms - record->deleted_at_ms;
+
         *ret_by_age = record->log_index;
         if (record->log_index <= unneeded) {
             plan->requested_after = record->log_index;
             plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
+
+    /* Old jobs move the floor too, but not past a record that must stay. */
     raft_index job_end = 0;
     if (err == OK)
         err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_before, MIN(unneeded, must_stay - 1),
                                 bounds->young_ms, node_time_ms(group->node), &job_end);
     plan->requested_after = MAX(plan->requested_after, job_end);
     plan->floor_after = MAX(plan->floor_after, plan->requested_after);
+
     enum err done = store_iter_done(iter);
     return err == OK ? done : err;
 }
@@ -226,9 +242,11 @@ static enum err pass_excess(struct group *group, const struct bounds *bounds, ui
     uint64_t max_records = group->node->options.delete_log_max_records;
     if (max_records == 0 || count <= max_records)
         return OK;
+
     struct msg_deletes_sum excess = {0};
     enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->here,
                                    MIN(count - max_records, (uint64_t)NODE_COLLECT_MAX_RECORDS), &excess, NULL);
+
     plan->floor_after = MAX(plan->floor_after, excess.last_index);
     plan->is_forced = excess.last_index > bounds->confirmed;
     plan->has_more |= excess.count == NODE_COLLECT_MAX_RECORDS;
@@ -258,6 +276,7 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     if (wanted == floor)
         return OK;
 
+    /* With force, only a job that is not purged everywhere stays. */
     enum err err = force ? msg_find_unpurged_job(node->msg, group->slot, floor, wanted, &plan->awaited.index)
                          : find_awaited(node, group->slot, floor, bounds->front, wanted, &plan->awaited);
     if (err == OK && plan->awaited.index != 0)
@@ -279,14 +298,18 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
         node_fail(node, err, why.text);
     if (err != OK)
         return false;
+
     *ret = (struct collection_plan){.floor_before = state.floor,
                                     .floor_after = state.floor,
                                     .requested_before = state.requested_floor,
                                     .requested_after = state.requested_floor};
+
     struct raft_status status;
     raft_status(group->raft, &status);
     struct bounds bounds;
     find_bounds(group, &status, &bounds);
+
+    /* Raise the floors by age, then by number or by force. Last, take back what certificates still need. */
     raft_index by_age = 0;
     err = find_front(node, group->slot, known_front(group), state.floor, &bounds.front);
     if (err == OK)
@@ -299,6 +322,7 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     }
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
+
     if (err == ERR_CORRUPT)
         damage_found(node, group->slot);
     else if (err != OK)
@@ -308,6 +332,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
     upkeep_of(group)->front.term = group->term;
     upkeep_of(group)->front.index = bounds.front;
+
+    /* List the members that keep old records from being removed, because they have not applied them. */
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -333,6 +359,7 @@ static bool has_work(const struct collection_plan *plan)
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
 }
 
+/* Proposes the new floors. is_ordered: an operator has requested it. */
 static enum err propose(struct group *group, const struct collection_plan *plan, bool is_ordered,
                         struct raft_pos *ret_pos)
 {
@@ -379,6 +406,7 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t front)
             break;
         last_record = record->log_index;
     }
+
     enum err err = store_iter_done(iter);
     if (err == OK)
         err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
@@ -396,6 +424,7 @@ void delete_log_second(struct group *group)
         upkeep->delete_log.blocked_by = NULL;
         return;
     }
+
     if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS || !prepare_front(group) ||
         !reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
         return;
@@ -406,8 +435,10 @@ void delete_log_second(struct group *group)
         owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
     }
+
     upkeep->delete_log =
         (struct owed){.blocked_by = blocked_by(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
+
     struct raft_pos pos;
     /* If the proposal is refused, the next check retries. */
     if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, false, &pos) == OK && plan.has_more)
@@ -419,11 +450,13 @@ void delete_log_collect(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (route_to_leader(group, call))
         return;
+
     struct collection_plan plan;
     if (!make_plan(group, call->collect.force_floor, &plan)) {
         waiter_finish(node, call, ERR_INTERNAL, "cannot read the delete log");
         return;
     }
+
     struct node_admin *admin = call->admin = alloc_zero(sizeof(*admin));
     admin->floor_before = admin->floor_after = plan.floor_before;
     admin->held_by_count = plan.held_by_count;
@@ -432,12 +465,14 @@ void delete_log_collect(struct group *group, struct node_call *call)
         waiter_finish(node, call, OK, NULL);
         return;
     }
+
     struct raft_pos pos;
     enum err err = propose(group, &plan, true, &pos);
     if (err != OK) {
         waiter_finish(node, call, err, NULL);
         return;
     }
+
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);

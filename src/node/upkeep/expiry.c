@@ -34,7 +34,7 @@
 #include "wire/command.h"
 
 enum {
-    AHEAD_MS = 3600000,
+    AHEAD_MS = 3600000,     /* the schedule has the channels that are due within this time */
     SCAN_EARLY_MS = 600000, /* a scan begins this long before the first unscheduled channel is due */
     DAMAGED_MS = 10000,     /* delay before damaged rows are read again */
     BACK_MS = 2000,         /* if the time goes back by more than this, the schedules are rebuilt */
@@ -46,8 +46,8 @@ enum {
 /* A channel in the schedule. While a step checks the channel, the item is in the map but not in the heap. */
 struct scheduled_channel {
     struct heap_node node;
-    bool is_due; /* the item is in the heap */
-    uint64_t ttl_from_ms;
+    bool is_due;          /* the item is in the heap */
+    uint64_t ttl_from_ms; /* no row in the channel's ttl index expires earlier */
     uint32_t key_len;
     uint8_t key[]; /* type and id */
 };
@@ -55,8 +55,8 @@ struct scheduled_channel {
 /* The expiry schedule of one slot. Times are cluster times, unless they are marked as monotonic. */
 struct schedule {
     raft_term term;    /* the leader's term in which the schedule was built; 0: the schedule is empty */
-    struct map *items; /* owned */
-    struct heap due;
+    struct map *items; /* owned: struct scheduled_channel, by key_of */
+    struct heap due;   /* the items by due time */
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
     uint64_t scan_ms;
@@ -96,6 +96,7 @@ static struct schedule *schedule_of(const struct group *group)
     return &group->node->upkeep->expiry->slots[group->slot];
 }
 
+/* Discards the schedule. Keeps only the record of damage, so that overdue work is still reported. */
 static void schedule_end(struct schedule *schedule)
 {
     heap_done(&schedule->due);
@@ -104,6 +105,7 @@ static void schedule_end(struct schedule *schedule)
     *schedule = (struct schedule){.damage = schedule->damage, .damage_ms = schedule->damage_ms};
 }
 
+/* Returns the channel's key in the map, its type and id. The key is stored in `space`. */
 static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
 {
     space[0] = channel.type;
@@ -111,6 +113,7 @@ static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHAN
     return bytes_of(space, 1 + channel.id.len);
 }
 
+/* Takes the item out of the heap, if it is there. It stays in the map. */
 static void item_leave(struct schedule *schedule, struct scheduled_channel *item)
 {
     if (item->is_due)
@@ -128,16 +131,19 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     uint64_t due_ms = MAX(due->due_ms, from_ms);
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
+
     if (due_ms > now_ms + AHEAD_MS) {
         schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
         return;
     }
+
     if (item == NULL) {
         item = alloc_zero(sizeof(*item) + key.len);
         item->key_len = (uint32_t)key.len;
         memcpy(item->key, key.data, key.len);
         map_put(schedule->items, key, item);
     }
+
     if (item->is_due && item->node.key <= due_ms)
         return;
     item_leave(schedule, item);
@@ -155,6 +161,7 @@ static void schedule_release(struct schedule *schedule, struct channel channel)
         free(map_remove(schedule->items, key));
 }
 
+/* Returns the earliest due time in the heap, or MSG_NEVER if the heap is empty. */
 static uint64_t first_ms(const struct heap *heap)
 {
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
@@ -166,6 +173,7 @@ static uint64_t first_due_ms(const struct schedule *schedule)
     return MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
 }
 
+/* Callback for msg_take_due: schedules a channel whose due time has moved forward. */
 static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
@@ -173,6 +181,8 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
     uint64_t now_ms = expiry->now_ms;
     if (schedule->term == 0)
         return;
+
+    /* An empty id means that the rules have changed, which needs a scan. */
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
     else
@@ -198,6 +208,7 @@ static enum err check_commands(const struct group *group, struct msg_expired_cha
     return OK;
 }
 
+/* Finds the expired messages of the channels in the query, and checks the commands for them. Thread: background */
 static void step_run(struct node_background_job *job)
 {
     struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
@@ -223,21 +234,26 @@ static bool propose(struct group *group, const struct command *command)
     struct raft_pos pos;
     if (node->now_ms < schedule->retry_ms)
         return false;
+
     if (!may_work(group) || route_propose_own(group, command, &pos) != OK) {
         schedule->retry_ms = node->now_ms + NODE_SECOND_MS / 10;
         return false;
     }
+
     schedule->proposed = pos;
     schedule->proposed_ms = node->now_ms;
     node->upkeep->expiry->unawaited++;
     return true;
 }
 
+/* Marks the slot's expiry as blocked by damaged rows, and reports them. */
 static void note_damage(struct group *group)
 {
     struct schedule *schedule = schedule_of(group);
     schedule->damage_ms = group->node->now_ms;
     owed_set(&schedule->damage, group->node->now_ms, "damaged");
+
+    /* During an install the rows are incomplete, which is no damage. */
     if (replica_is_complete(group))
         damage_found(group->node, group->slot);
 }
@@ -248,34 +264,45 @@ static void take_channel(struct group *group, const struct msg_expired_channel *
 {
     struct schedule *schedule = schedule_of(group);
     struct msg_due due = item->due;
+
+    /* A damaged channel that yields no command is read again only after a pause. */
     if (item->is_damaged) {
         note_damage(group);
         due.due_ms = item->commands_count > 0 ? due.due_ms : now_ms + DAMAGED_MS;
     }
+
+    /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
     for (uint32_t i = 0; i < item->commands_count; i++)
         if (!propose(group, &item->commands[i]))
             due.due_ms = since_ms;
+
     schedule_add(schedule, &due, since_ms, now_ms);
     schedule_release(schedule, due.channel);
 }
 
+/* Records where the scan continues, or that it has ended. */
 static void take_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct bytes id = found->next.id;
+
+    /* The scan has skipped damaged rows. Begin another one after DAMAGED_MS. */
     if (found->has_damage) {
         note_damage(group);
         schedule->scan_ms = MIN(schedule->scan_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
     }
+
     free((void *)schedule->after.id.data);
     schedule->after = (struct channel){0};
     if (id.len > 0)
         schedule->after = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
     else
         schedule->scanning_ms = MSG_NEVER;
+
     schedule->scanned_ms = now_ms;
 }
 
+/* Acts on the result of a step: proposes its commands, and schedules its channels again. */
 static void take_found(struct group *group)
 {
     struct node *node = group->node;
@@ -283,16 +310,24 @@ static void take_found(struct group *group)
     struct schedule *schedule = schedule_of(group);
     const struct msg_expired *found = &expiry->found;
     uint64_t now_ms = expiry->now_ms;
+
+    /* Each step also reads the slot's rules. Those of slot 0 are the ones that all slots must have. */
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
+
     bool has_dropped = found->drops.count == 0 ||
                        propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
+
+    /* The channels of the query come first in the result. The others were found by the scan. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
         take_channel(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
     }
+
+    /* If the stale rows of the ttl index could not be dropped, check their channels again. */
     for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
         schedule_add(schedule, &(struct msg_due){found->drops.rows[i].channel, 0, 0}, now_ms, now_ms);
+
     if (expiry->query.scans)
         take_scan(group, found, now_ms);
 }
@@ -304,6 +339,7 @@ static void step_done(struct node_background_job *job)
     struct group *group = &node->groups[expiry->query.slot];
     struct schedule *schedule = schedule_of(group);
     expiry->is_busy = false;
+
     if (expiry->err != OK && expiry->err != ERR_CORRUPT && (expiry->err == ERR_DISK_FAILED || may_work(group))) {
         node_fail(node, expiry->err, expiry->why.text);
     } else if (expiry->is_obsolete || schedule->term != group->term || !may_work(group)) {
@@ -317,6 +353,7 @@ static void step_done(struct node_background_job *job)
         schedule_end(schedule);
         schedule->retry_ms = node->now_ms + DAMAGED_MS;
     }
+
     arena_clear(&expiry->arena);
 }
 
@@ -327,6 +364,7 @@ static void step_forget(struct node_background_job *job)
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
+/* Returns whether the slot waits for the commands of its last step to be applied. */
 static bool is_waiting(const struct group *group)
 {
     const struct schedule *schedule = schedule_of(group);
@@ -339,8 +377,10 @@ static void end_restore(struct group *group)
 {
     if (!group->is_restored)
         return;
+
     group->is_restored = false;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
+
     group_touch(group);
     group->node->view_due = true;
     read_applied(group);
@@ -353,10 +393,13 @@ static void ask_for(struct expiry *expiry, struct schedule *schedule)
     struct msg_expired_query *query = &expiry->query;
     struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
     query->channels = channels;
+
     while (query->count < STEP_CHANNELS && first_ms(heap) <= query->now_ms) {
         struct scheduled_channel *item = CONTAINER_OF(heap_peek(heap), struct scheduled_channel, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
+
+        /* ttl_from_ms of the item now collects the changes that are reported while the step runs. */
         item->ttl_from_ms = MSG_NEVER;
         item_leave(schedule, item);
     }
@@ -371,6 +414,8 @@ static bool begin_step(struct group *group)
     uint64_t now_ms = expiry->now_ms;
     if (!may_work(group) || node->now_ms < schedule->retry_ms || is_waiting(group))
         return false;
+
+    /* A new leader has no schedule, and begins with a scan. */
     if (schedule->term != group->term) {
         schedule_end(schedule);
         schedule->term = group->term;
@@ -378,6 +423,7 @@ static bool begin_step(struct group *group)
         schedule->scan_ms = now_ms;
         schedule->scanning_ms = MSG_NEVER;
     }
+
     if (schedule->scanning_ms == MSG_NEVER && schedule->scan_ms <= now_ms + SCAN_EARLY_MS) {
         schedule->scanning_ms = schedule->scan_ms;
         schedule->scan_ms = MSG_NEVER;
@@ -388,17 +434,21 @@ static bool begin_step(struct group *group)
     uint64_t restored_ms = schedule->scanned_ms;
     if (!scans && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
         end_restore(group);
+
     if (!scans && first_ms(&schedule->due) > now_ms)
         return false;
+
     expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = scans};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
     ask_for(expiry, schedule);
+
     expiry->is_busy = true;
     expiry->is_obsolete = false;
     background_submit(node, &expiry->job);
     return true;
 }
 
+/* Discards the slot's schedule, and the result of its step if one is running. */
 static void end_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_end(&expiry->slots[slot]);
@@ -421,12 +471,17 @@ void expiry_turn(struct node *node)
     struct expiry *expiry = node->upkeep->expiry;
     take_time(node);
     msg_take_due(node->msg, take_due, expiry);
+
     if (!expiry->is_active || expiry->is_busy || node->is_failed || node->was_drained || !time_is_trusted(node))
         return;
+
+    /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
     if (expiry->unawaited >= STEP_CHANNELS && is_waiting(&node->groups[expiry->slot]) &&
         node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
         return;
     expiry->unawaited = expiry->unawaited >= STEP_CHANNELS ? 0 : expiry->unawaited;
+
+    /* Start a step for the next slot that has work. Stay active while a slot is about to have its commands applied. */
     bool will_continue = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         expiry->slot = (expiry->slot + 1) % node->groups_count;
@@ -445,8 +500,11 @@ void expiry_second(struct node *node)
         struct group *group = &node->groups[i];
         struct schedule *schedule = &expiry->slots[i];
         bool is_leader = group->role == RAFT_LEADER;
+
         if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
             end_slot(expiry, i);
+
+        /* Record what blocks expiry. Damage that no step has met again for some time counts as repaired. */
         if (is_leader && !may_work(group))
             owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
@@ -456,6 +514,7 @@ void expiry_second(struct node *node)
         if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
             end_restore(group);
     }
+
     expiry->is_active = true;
 }
 
@@ -466,9 +525,12 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
     uint64_t now_ms = node_time_ms(node);
+
+    /* The channels of a running step are not in the heap, but they are still due. */
     uint64_t due_ms = first_due_ms(schedule);
     if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
+
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
@@ -478,6 +540,7 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
         return;
     }
+
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
                       is_waiting(group) ? "not_applied" : NULL);

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the rows in memory to tables (SST files), on a background thread, when there are enough for a table. That keeps
- * the write-ahead log short.
+/* Writes the rows in memory to tables (SST files), on a background thread, when there are enough for a table. That
+ * keeps the write-ahead log short.
  *
- * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of the
- * write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes fail. */
+ * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of
+ * the write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes
+ * fail. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -46,6 +47,8 @@ static void flush_done(struct node_background_job *job)
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
     assert(flush->is_busy);
     flush->is_busy = false;
+
+    /* After ERR_DISK_FULL nothing was written, so it is safe to try again. */
     if (flush->err == ERR_DISK_FULL) {
         log_every(60000, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
                   "detail=%s", LOG_QUOTED(flush->why.text));

@@ -34,6 +34,7 @@ enum { SAMPLING_MS = 100 };
 
 /* ---- samples --------------------------------------------------------------------------------- */
 
+/* Records the log's current size as a sample for `index` and time_ms. */
 static void add_sample(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
 {
     if (upkeep->samples == NULL)
@@ -43,6 +44,7 @@ static void add_sample(struct slot_upkeep *upkeep, raft_index index, uint64_t ti
             upkeep->samples[i] = upkeep->samples[i * 2];
         upkeep->samples_count = NODE_LOG_SAMPLES_MAX / 2;
     }
+
     upkeep->samples[upkeep->samples_count++] = (struct log_sample){index, time_ms, upkeep->log_bytes};
 }
 
@@ -108,11 +110,13 @@ static void estimate_samples(struct group *group)
     group_touch(group);
 }
 
+/* Adds a sample for the applied index, if the log has grown or aged enough since the newest sample. */
 static void sample_applied(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (upkeep->samples_count == 0)
         estimate_samples(group);
+
     const struct log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
     uint64_t step_bytes = group->node->options.log_max_bytes / 16 + 1;
     uint64_t step_ms = SAMPLE_MINUTES * 60000ull;
@@ -124,6 +128,7 @@ static void sample_applied(struct group *group, uint64_t time_ms)
 
 /* ---- how much to remove ---------------------------------------------------------------------- */
 
+/* Returns index - keep, or 0 if that would be negative. */
 static raft_index below(raft_index index, uint64_t keep)
 {
     return index > keep ? index - keep : 0;
@@ -134,17 +139,24 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
 {
     const struct node_options *options = &group->node->options;
     const struct slot_upkeep *upkeep = upkeep_of(group);
+
     raft_index by_age = 0, by_bytes = 0;
     uint64_t keep_ms = options->log_keep_hours * 3600000ull;
+
+    /* The newest sample that is older than log_keep_hours. */
     for (uint32_t i = 0; i < upkeep->samples_count; i++)
         if (upkeep->samples[i].time_ms + keep_ms <= time_ms)
             by_age = upkeep->samples[i].index;
+
+    /* The oldest sample after which the log fits into log_max_bytes. */
     uint64_t kept = raft_log_bytes(group);
     uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
     for (uint32_t i = 0; i < upkeep->samples_count && kept > max_bytes; i++) {
         by_bytes = upkeep->samples[i].index;
         kept = upkeep->log_bytes - upkeep->samples[i].bytes;
     }
+
+    /* Each option that keeps entries lowers the index. Only log_max_bytes overrides them. */
     raft_index to = below(group->applied, options->log_keep_applied);
     raft_index by_count = below(group->last.index, options->log_min_keep);
     if (keep_ms == 0)
@@ -186,6 +198,7 @@ static bool is_replaced(const struct group *group)
     return group->state == REPLICA_INSTALLING || group->state == REPLICA_REMOVING;
 }
 
+/* Removes the stored Raft configurations that a log which begins after `to` does not need. */
 static void remove_configs(struct group *group, raft_index to)
 {
     /* The newest configuration at or before the new base stays: it is the one that the log begins with. */
@@ -194,6 +207,7 @@ static void remove_configs(struct group *group, raft_index to)
         store_remove_config(disk_batch(group->node), group->slot, group->config_rows[drop]);
         drop++;
     }
+
     for (uint32_t i = drop; i < group->config_rows_count; i++)
         group->config_rows[i - drop] = group->config_rows[i];
     group->config_rows_count -= drop;
@@ -205,11 +219,13 @@ static bool compact_through(struct group *group, raft_index to, raft_index least
 {
     assert(!raft_log_is_compacting(group) && !is_replaced(group));
     assert(to <= group->applied);
+
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
     raft_term term = to < group->base.index + least ? 0 : raft_term_at(group->raft, to);
     if (term == 0)
         return false;
+
     store_compact_prefix(disk_batch(group->node), group->slot, to, term);
     remove_configs(group, to);
     disk_add_compaction(group->node, group->slot, to);
@@ -228,9 +244,9 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
     }
 }
 
-/* If the log files are too large and this slot has entries in the oldest file, returns the index of the last such
- * entry, for compaction. Otherwise returns 0. If the entries cannot be removed yet, returns 0 and has them copied to
- * the newest file instead. */
+/* Lets the Raft log delete its oldest file, if the files are too large. Returns the index through which the slot's
+ * log must be compacted for that, or 0. If these entries cannot be removed yet, has them copied to the newest file,
+ * and returns 0. */
 static raft_index find_old(struct group *group)
 {
     const char *why;
@@ -256,22 +272,31 @@ void raft_log_save_commit(struct group *group)
 void raft_log_second(struct group *group, uint64_t time_ms)
 {
     raft_log_save_commit(group);
+
+    /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
     raft_index old = find_old(group), damaged = upkeep_of(group)->damaged;
     old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
     if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
         return;
+
+    /* The first samples need reads from the disk. Leave them to a later turn if this one is long already. */
     bool reads_samples = upkeep_of(group)->samples_count == 0 && count_from_before_start(group) > 0;
     if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
     end_long_catchups(group);
+
     const char *why;
     raft_index wanted = find_target(group, time_ms);
     raft_index target = MAX(old, wanted), to = limit_target(group, target, &why);
+
+    /* Normally wait until many entries can be removed at once. */
     uint64_t max_bytes = group->node->options.log_max_bytes;
     bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* compact even a few entries */
     uint64_t least = old != 0 || is_large ? 0 : group->node->options.log_min_keep / 4;
     least = least < NODE_COMPACT_MIN_ENTRIES ? least + 1 : NODE_COMPACT_MIN_ENTRIES;
+
+    /* If entries should have gone but something keeps them, report that as overdue work. */
     bool is_owed = !compact_through(group, to, least) && target >= group->base.index + least;
     owed_set(&upkeep_of(group)->raft_log, group->node->now_ms, is_owed ? why : NULL);
 }
@@ -286,6 +311,7 @@ void raft_log_damaged(struct group *group, raft_index index)
     assert(index <= group->applied);
     if (index <= upkeep_of(group)->damaged)
         return;
+
     upkeep_of(group)->damaged = index;
     log_error("node", "an applied log entry is damaged, replicas that need it get a copy instead",
               "slot=%u index=%" PRIu64, group->slot, index);
@@ -298,11 +324,13 @@ bool raft_log_is_compacting(const struct group *group)
     return upkeep_of(group)->compacting != 0;
 }
 
+/* Drops the samples that a compaction through `to` has made useless. The last one at or before `to` stays. */
 static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
 {
     uint32_t drop = 0;
     while (drop + 1 < upkeep->samples_count && upkeep->samples[drop + 1].index <= to)
         drop++;
+
     for (uint32_t i = drop; i < upkeep->samples_count; i++)
         upkeep->samples[i - drop] = upkeep->samples[i];
     upkeep->samples_count -= drop;
@@ -345,16 +373,21 @@ void raft_log_compacted(struct group *group, raft_index to)
     struct slot_upkeep *upkeep = upkeep_of(group);
     assert(upkeep->compacting == to);
     FAILPOINT("compact.done");
+
     upkeep->compacting = 0;
     upkeep->raft_log.blocked_by = NULL;
+
     reduce_size(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
     raft_compacted(group->raft, to);
+
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
     group_dirty(group);
     group_touch(group);
+
+    /* A COMPACT call may have waited for this compaction. */
     raft_log_continue(group);
 }
 
@@ -371,6 +404,7 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_
         return "raft_log";
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
+
     if (compact_through(group, limit_target(group, to, &why), 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;
@@ -383,12 +417,14 @@ static void compact_replica(struct group *group, struct node_call *call)
     raft_index to = below(group->applied, call->compact.keep);
     if (call->compact.through_index != 0 && call->compact.through_index < to)
         to = call->compact.through_index;
+
     call->priv.index = to;
     call->priv.stage = WAITER_PENDING;
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     call->admin->items[0] =
         (struct node_admin_item){.node = group->node->options.id, .first_before = group->base.index + 1};
+
     list_append(&upkeep_of(group)->compacts, &call->priv.link);
     disk_renew_log(group->node); /* even if no entry is left to remove */
     raft_log_continue(group);
@@ -400,6 +436,7 @@ void raft_log_compact(struct group *group, struct node_call *call)
         compact_replica(group, call);
         return;
     }
+
     if (atomic_load(&group->holds) || group->role == RAFT_LEADER) {
         fan_out(group, call, NULL);
         return;
@@ -419,6 +456,7 @@ static void answer(struct group *group, struct node_call *call, const char *why)
     if (why == NULL && item->first_after == item->first_before)
         why = "nothing_to_do";
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", why == NULL ? "" : why);
+
     log_info("node", "Raft log compacted on request",
              "slot=%u first_before=%" PRIu64 " first_after=%" PRIu64 " skipped=%s " ORIGIN_FIELDS, group->slot,
              item->first_before, item->first_after, item->skipped_reason,
@@ -430,6 +468,9 @@ void raft_log_continue(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
+
+    /* A compaction removes a limited number of entries, so a call stays first in the list until its index is
+     * reached. */
     while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
         const char *why = is_replaced(group) ? "installing" : NULL;
@@ -437,6 +478,7 @@ void raft_log_continue(struct group *group)
             answer(group, call, why);
             continue;
         }
+
         raft_index to = limit_target(group, call->priv.index, &why);
         if (!compact_through(group, to, 1)) {
             answer(group, call, why);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots. The request that
- * changes the rules also sends copies, but it can fail or end before it has reached every slot. So the leader of
- * slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not newer than its
- * own. */
+/* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots.
+ * The request that changes the rules also sends copies, but it can fail or end before it has reached every slot. So
+ * the leader of slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not
+ * newer than its own. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -12,18 +12,19 @@
 
 enum { CALLS_MAX = 64, CALL_MS = 2000 };
 
+/* What is known about the rules in one slot. */
 struct copy {
     uint64_t revision; /* the slot is known to have at least this revision */
-    bool is_open;
-    struct owed owed;
+    bool is_open;      /* a call to the slot has not ended yet */
+    struct owed owed;  /* since when the slot has lacked the newest revision */
 };
 
 struct rule_copies {
     struct blob *command; /* owned; NULL: there never was a rule */
-    uint64_t revision;
-    struct copy *slots; /* owned */
-    slot_id next;
-    uint32_t open;
+    uint64_t revision;    /* of the rules in `command` */
+    struct copy *slots;   /* owned */
+    slot_id next;         /* the slot that is considered next */
+    uint32_t open;        /* number of calls that have not ended */
 };
 
 struct copy_call {
@@ -37,11 +38,13 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules)
     struct rule_copies *copies = node->upkeep->rule_copies;
     if (rules->revision <= copies->revision)
         return;
+
     blob_unref(copies->command);
     copies->command = command_encode(&(struct command){.kind = COMMAND_RULES, .rules = {*rules, .is_copy = true}});
     copies->revision = copies->slots[0].revision = rules->revision;
 }
 
+/* Records the outcome of a call, and frees it. If the copy was not applied, rule_copies_second sends it again. */
 static void end_call(struct copy_call *sent, bool is_applied)
 {
     struct copy *copy = &sent->copies->slots[sent->call.slot];
@@ -49,6 +52,7 @@ static void end_call(struct copy_call *sent, bool is_applied)
         copy->revision = sent->revision;
         copy->owed.blocked_by = NULL;
     }
+
     copy->is_open = false;
     sent->copies->open--;
     free(sent);
@@ -72,6 +76,7 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
                                     .deadline_ms = node->now_ms + CALL_MS,
                                     .on_done = on_done,
                                     .arg = sent};
+
     copies->slots[slot].is_open = true;
     copies->open++;
     if (node_submit(node, &sent->call, NULL) != OK)
@@ -82,10 +87,13 @@ void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
     }
+
+    /* Continue where the last second has stopped. Both the open calls and those begun in one second are limited. */
     for (uint32_t i = 0, begun = 0; is_leader && i < node->groups_count && MAX(begun, copies->open) < CALLS_MAX; i++) {
         const struct copy *copy = &copies->slots[copies->next];
         if (copy->revision < copies->revision && !copy->is_open) {

@@ -23,8 +23,8 @@
 enum { UNAWAITED_MAX = 4 };
 
 struct swept_slot {
-    /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots are
-     * not due together, and a node that restarts at the same time each day does not always miss the same one. */
+    /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots
+     * are not due together, and a node that restarts at the same time each day does not always miss the same one. */
     uint64_t shift;
     uint64_t period;    /* in which the last complete sweep began, or in which this node started */
     raft_index applied; /* when that sweep began; 0: there was none, or it has met damage */
@@ -69,6 +69,7 @@ static void end_sweep(struct sender_sweep *sweep)
 
 /* ---- which slot is due ----------------------------------------------------------------------- */
 
+/* Returns the number of the slot's current period (struct swept_slot). */
 static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
 {
     uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);
@@ -113,6 +114,7 @@ void sender_sweep_second(struct node *node)
     if (!time_is_known(node))
         return;
 
+    /* The periods need the cluster time, so they are set when it is first known. */
     for (uint32_t i = 0; !sweep->has_periods && i < node->groups_count; i++) {
         struct swept_slot *slot = &sweep->slots[i];
         slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node));
@@ -131,7 +133,7 @@ static struct command command_of(const struct sender_sweep *sweep)
     return (struct command){.kind = COMMAND_DROP_SENDERS, .drop_senders = sweep->found.command};
 }
 
-/* Thread: background */
+/* Finds the next names to remove, and checks the command for them. Thread: background */
 static void step_run(struct node_background_job *job)
 {
     struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
@@ -143,9 +145,10 @@ static void step_run(struct node_background_job *job)
     sweep->err = upkeep_check_command(&job->node->groups[sweep->slot], &command, &sweep->why);
 }
 
-/* If the command is not proposed, the next step makes it again. */
+/* Proposes the command that a step has found. If it is not proposed, the next step makes it again. */
 static void propose(struct sender_sweep *sweep, struct group *group)
 {
+    /* The rows were read before an entry that may have erased these names. Read them again after it is applied. */
     if (sweep->found.applied_index < group->last_name_removal) {
         sweep->awaited = group->last_name_removal;
         return;

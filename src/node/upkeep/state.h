@@ -43,10 +43,10 @@ struct slot_upkeep {
     uint64_t generation_ms; /* when dedup_generation.c last checked the slot */
     uint64_t future_ms;     /* since when the newest dedup generation has been dated in the future; 0: it is not */
     uint64_t collected_ms;  /* when delete_log_collection.c last checked the slot */
-    struct reads_gate generation_gate, collection_gate;
+    struct reads_gate generation_gate, collection_gate; /* prefetch the rows that these two checks read */
     struct removed_front front;
 
-    struct owed raft_log, delete_log;
+    struct owed raft_log, delete_log; /* since when the shortening of each log has been due, and what it waits for */
 };
 
 struct upkeep {
@@ -65,6 +65,8 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
 {
     return &group->node->upkeep->slots[group->slot];
 }
+
+/* Below, a function *_second does the periodic work of its file, and *_offer reports its overdue work to *ret. */
 
 struct flush *flush_new(void);
 void flush_free(struct flush *flush); /* no background work may be open */

@@ -15,6 +15,7 @@ struct upkeep *upkeep_new(uint32_t slots)
     upkeep->slots_count = slots;
     for (uint32_t i = 0; i < slots; i++)
         list_init(&upkeep->slots[i].compacts);
+
     upkeep->flush = flush_new();
     upkeep->expiry = expiry_new(slots);
     upkeep->rule_copies = rule_copies_new(slots);
@@ -27,6 +28,7 @@ void upkeep_free(struct upkeep *upkeep)
 {
     for (uint32_t i = 0; i < upkeep->slots_count; i++)
         free(upkeep->slots[i].samples);
+
     flush_free(upkeep->flush);
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
@@ -40,9 +42,12 @@ enum err upkeep_check_command(const struct group *group, const struct command *c
 {
     if (!group_is_only_voter(group))
         return OK;
+
+    /* The command was made from stored rows, so an invalid one means that they are damaged. */
     struct why fault = {0};
     if (command_check(command, &fault) != OK)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u give an invalid command: %s", group->slot, fault.text);
+
     struct blob *encoded = command_encode(command);
     enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);
     blob_unref(encoded);
@@ -62,9 +67,13 @@ void upkeep_second(struct node *node)
     struct upkeep *upkeep = node->upkeep;
     uint64_t now_ms = node_time_ms(node);
     uint32_t count = MIN(node->groups_count, NODE_COMPACT_GROUPS);
+
+    /* The logs of all slots share their files, so log_retention.c needs their total size. */
     upkeep->entries_bytes = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         upkeep->entries_bytes += raft_log_bytes(&node->groups[i]);
+
+    /* With many slots, each second handles only the next NODE_COMPACT_GROUPS of them. */
     for (uint32_t i = 0; i < count && !node->is_failed; i++) {
         struct group *group = &node->groups[upkeep->next];
         upkeep->next = (upkeep->next + 1) % node->groups_count;
@@ -73,6 +82,7 @@ void upkeep_second(struct node *node)
         delete_log_second(group);
         current_second(group, now_ms);
     }
+
     expiry_second(node);
     rule_copies_second(node);
     consumer_lag_second(node);

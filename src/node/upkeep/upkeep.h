@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Periodic maintenance. flush.c writes rows from memory to SST files. These files remove what a slot no longer needs:
+/* Periodic maintenance. Most of it removes what a slot no longer needs:
  *
  *   log_retention.c          entries of the Raft log
  *   delete_log_collection.c  old records of the delete log
@@ -7,8 +7,10 @@
  *   dedup_generation.c       old records of client_msg_no
  *   sender_sweep.c           the names of senders who have no message left in a channel
  *
- * consumer_lag.c measures the lag of consumers. rule_copies.c copies the retention rules to all slots. current.c
- * records when each replica was last up to date. Thread: loop. */
+ * flush.c writes rows from memory to SST files. consumer_lag.c measures the lag of consumers. rule_copies.c copies the
+ * retention rules to all slots. current.c records when each replica was last up to date.
+ *
+ * The loop calls a function *_turn in each turn, *_tick at each tick, and *_second once a second. Thread: loop. */
 #ifndef NODE_UPKEEP_H
 #define NODE_UPKEEP_H
 
@@ -21,6 +23,7 @@ struct upkeep;
 struct upkeep *upkeep_new(uint32_t slots);
 void upkeep_free(struct upkeep *upkeep); /* no background work may be open */
 void upkeep_second(struct node *node);
+/* Reports the maintenance that is late to *ret, which keeps the most overdue item of each kind (health/overdue.h). */
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
 
 /* Checks that the rows that a delete needs are readable, before the delete is proposed. Does nothing unless this
@@ -34,18 +37,19 @@ struct command;
 MUST_USE enum err upkeep_check_command(const struct group *group, const struct command *command, struct why *why);
 
 /* ---- rows in memory --------------------------------------------------------------------------- */
-void flush_tick(struct node *node);
+void flush_tick(struct node *node); /* starts a flush in the background if one is due */
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
-void raft_log_compact(struct group *group, struct node_call *call); /* NODE_CALL_COMPACT */
-void raft_log_appended(struct group *group, uint64_t bytes);        /* counts one appended entry */
+/* Carries out an operator's NODE_CALL_COMPACT: every member removes applied entries from its log. */
+void raft_log_compact(struct group *group, struct node_call *call);
+void raft_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Called when the batch that removes the entries through `to` has been written. */
 void raft_log_compacted(struct group *group, raft_index to);
 /* Resumes waiting NODE_CALL_COMPACT calls. Call it when more entries have become durable, or an install has begun. */
 void raft_log_continue(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
 void raft_log_save_commit(struct group *group);
-/* The log was replaced: forgets the ages and sizes of its entries. */
+/* Forgets the ages and sizes of the entries. Call it when the log was replaced. */
 void raft_log_reset(struct group *group);
 /* Adds to batch the removal of all applied entries. Call raft_log_reset after it. */
 void raft_log_remove_applied(struct group *group, struct store_batch *batch);
@@ -56,17 +60,20 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_
 /* Reports that the applied entry at `index` cannot be read. The log will be compacted through that entry, so that
  * peers that need it get an install. */
 void raft_log_damaged(struct group *group, raft_index index);
-bool raft_log_has_damaged(const struct group *group);
-bool raft_log_is_compacting(const struct group *group);
-uint64_t raft_log_bytes(const struct group *group);
+bool raft_log_has_damaged(const struct group *group);   /* whether such an entry is still in the log */
+bool raft_log_is_compacting(const struct group *group); /* whether a removal of entries waits for the disk */
+uint64_t raft_log_bytes(const struct group *group);     /* the estimated size of the entries in the log */
 
 /* ---- the delete log -------------------------------------------------------------------------- */
-void delete_log_collect(struct group *group, struct node_call *call); /* NODE_CALL_COLLECT */
+/* Carries out an operator's NODE_CALL_COLLECT: the leader proposes to remove the old records now. */
+void delete_log_collect(struct group *group, struct node_call *call);
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
+/* Updates the schedules of the slots that this node leads, and starts the next search for expired messages. */
 void expiry_turn(struct node *node);
 
 /* ---- the names of senders -------------------------------------------------------------------- */
+/* Starts the next step of the running search for senders without messages, if there is one. */
 void sender_sweep_turn(struct node *node);
 
 #endif
