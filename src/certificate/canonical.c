@@ -39,6 +39,7 @@ static bool is_ascii(struct bytes text)
     return true;
 }
 
+/* Checks that value and all values inside it are supported (canonical.h). */
 static enum err check_supported(const struct jvalue *value, struct why *why)
 {
     if (!is_ascii(value->key))
@@ -46,7 +47,7 @@ static enum err check_supported(const struct jvalue *value, struct why *why)
     if (value->kind == JVALUE_NUMBER && !canonical_get_number(value, &(uint64_t){0}))
         return why_set(why, ERR_BAD_FORMAT, "a number is not a whole number from 0 to 2^53 - 1");
 
-    /* Values below DEPTH_MAX are counted, but have no nodes. */
+    /* The parser counts values that are nested deeper than DEPTH_MAX, but makes no nodes for them. */
     bool is_container = value->kind == JVALUE_ARRAY || value->kind == JVALUE_OBJECT;
     if (is_container && value->count > 0 && value->first == NULL)
         return why_set(why, ERR_BAD_FORMAT, "it is nested too deeply");
@@ -71,6 +72,7 @@ enum err canonical_parse(struct bytes text, struct arena *arena, const struct jv
 static void append_string(struct bytes text, struct buf *out)
 {
     static const char escaped[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
+
     buf_put_u8(out, '"');
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
@@ -104,13 +106,14 @@ static bool is_listed(struct bytes name, const char *const *names)
     return false;
 }
 
-/* For ASCII, the order of bytes is that of section 3.2.3. */
+/* Compares two members by name, for qsort. For ASCII, the order of bytes is the one that section 3.2.3 requires. */
 static int compare_names(const void *a, const void *b)
 {
     const struct jvalue *const *one = a, *const *two = b;
     return bytes_compare((*one)->key, (*two)->key);
 }
 
+/* Appends an object with its members sorted by name, and without those in `omitted`. */
 static void append_object(const struct jvalue *object, const char *const *omitted, struct buf *out)
 {
     const struct jvalue **members = alloc_array(MAX(object->count, 1), sizeof(*members));

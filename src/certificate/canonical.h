@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the canonical form of JSON (RFC 8785), in which everything is signed. It depends only on the
- * value, so a signature survives any program that parses a document and writes it again.
+/* Private to the module: the canonical form of JSON (RFC 8785), in which everything is signed. It depends only on
+ * the value, so a signature survives any program that parses a document and writes it again.
  *
  * Only the values that certificates have are supported: names are ASCII, and numbers are whole and between 0 and
- * CANONICAL_NUMBER_MAX. That leaves out the two hard parts of the RFC, the order of UTF-16 and the digits of a double. */
+ * CANONICAL_NUMBER_MAX. That leaves out the two hard parts of the RFC, the order of UTF-16 and the digits of a
+ * double. */
 #ifndef CERTIFICATE_CANONICAL_H
 #define CERTIFICATE_CANONICAL_H
 
@@ -15,7 +16,8 @@
 /* Parses text, and checks that it has only supported values. The nodes are in arena, and borrow from text.
  * Errors: ERR_BAD_FORMAT */
 MUST_USE enum err canonical_parse(struct bytes text, struct arena *arena, const struct jvalue **ret, struct why *why);
-/* Returns false if value is NULL, or no supported number. Its spelling does not matter: 100, 100.0 and 1e2 are equal. */
+/* Sets *ret to the number. Returns false if value is NULL, or is not a supported number. The spelling does not
+ * matter: 100, 100.0 and 1e2 are equal. */
 bool canonical_get_number(const struct jvalue *value, uint64_t *ret);
 /* Appends the canonical form of a node that canonical_parse has made. If it is an object, the members in `omitted` are
  * left out. That list ends with NULL, and may be NULL. */

@@ -99,8 +99,9 @@ struct certificate {
      * cluster, the same removed nodes, and the same record or job. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    /* The consumers that may have had the messages, as the issuing node saw them; at most CONSUMERS_MAX of each kind. They
-     * are only counted: any client that may read chooses the name of its consumer, and other clients must not see it. */
+    /* The consumers that may have had the messages, as the issuing node saw them; at most CONSUMERS_MAX of each
+     * kind. They are only counted: any client that may read chooses the name of its consumer, and other clients must
+     * not see it. */
     uint64_t consumers_confirmed, consumers_pending;
     bool are_consumers_unknown; /* slot 0, which has them, could not be read */
     uint64_t issuer;            /* the node that signs the document */
@@ -110,6 +111,7 @@ struct certificate {
     uint32_t remains_count;
 };
 
+/* Signs a statement with a member's key. */
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
 /* Returns whether the signature of a part fits its statement and its key. */
@@ -139,9 +141,9 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate);
  *         ERR_TOO_LARGE      it is longer than CERTIFICATE_MAX_BYTES */
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);
-/* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's replicas.
- * `saved` is the output of `lethectl certificate keys`, once or many times, and may also have other clusters.
- * *ret_replicas is the number of replicas that it has assumed.
+/* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's
+ * replicas. `saved` is the output of `lethectl certificate keys`, once or many times, and may also have other clusters.
+ * Sets *ret_replicas to the number of replicas that the check has assumed.
  *
  * An error does not mean that the certificate is forged: the keys may be of another time. `why` says what is missing.
  *

@@ -90,19 +90,23 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     const struct msg_delete_record *record = statement->record;
     jwrite_key(out, "delete");
     buf_put_u8(out, '{');
+
     jwrite_member_text(out, "cluster", statement->cluster);
     jwrite_key(out, "delete_id");
     buf_printf(out, "\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
+
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
     put_seqs(out, record);
     if (delete_is_edit(&record->origin))
         put_count(out, "replaced_version", record->origin.replaced_version);
+
     put_count(out, "deleted_count", record->deleted_count);
     put_count(out, "already_deleted", record->already_deleted);
     put_time(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
+
     put_time(out, "purged_at", statement->slots[0].purged_ms);
     jwrite_key(out, "purged_from");
     buf_put_u8(out, '"');
@@ -128,6 +132,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_text(out, "cluster", statement->cluster);
     jwrite_member_string(out, "job_id", job->id);
     jwrite_texts(out, delete_origin_given(&job->origin));
+
     put_time_or_null(out, "before", job->selection.before_ms);
     if (!type_filter_is_set(job->selection.channel_type))
         jwrite_member_null(out, "channel_type");
@@ -136,12 +141,14 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
     jwrite_member_bool(out, "block", job->has_blocked);
+
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
     jwrite_member_bool(out, "channel_id", job->selection.withheld & SELECTION_CHANNEL_ID);
     jwrite_member_bool(out, "channel_prefix", job->selection.withheld & SELECTION_CHANNEL_PREFIX);
     buf_put_u8(out, '}');
+
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
     jwrite_member_u64(out, "slots", job->slots_count);
     buf_put_u8(out, '}');
@@ -167,6 +174,7 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     for (uint32_t i = 0; i < statement->slots_count; i++) {
         const struct certificate_slot *slot = &statement->slots[i];
         buf_printf(out, "%s%u:%u:", i == 0 ? "" : " ", slot->slot, slot->voters);
+
         put_node_set(out, &slot->purged_from);
         const uint64_t numbers[] = {slot->deletes,  slot->messages, slot->last_index, slot->end_index,
                                     slot->began_ms, slot->ended_ms, slot->purged_ms};
@@ -187,6 +195,7 @@ static void put_consumers(struct buf *out, const struct certificate *certificate
     }
     if (certificate->consumers_confirmed + certificate->consumers_pending == 0)
         return;
+
     jwrite_key(out, "consumers");
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "confirmed", certificate->consumers_confirmed);
@@ -251,12 +260,16 @@ static void add_nodes(const struct node_set *nodes, uint32_t list[CERTIFICATE_ME
 struct certificate_total certificate_sum(const struct certificate *certificate)
 {
     struct certificate_total total = {.began_ms = UINT64_MAX};
+
     bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
     uint32_t nodes[CERTIFICATE_MEMBERS_MAX];
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
             const struct certificate_slot *slot = &statement->slots[k];
+
+            /* The sums stop at UINT64_MAX instead of wrapping around, because the numbers can come from a forged
+             * document. */
             if (slot->slot < SLOTS_MAX && !is_counted[slot->slot]) {
                 is_counted[slot->slot] = true;
                 total.deletes += MIN(slot->deletes, UINT64_MAX - total.deletes);
@@ -274,6 +287,7 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
 void document_append_total(const struct certificate *certificate, struct buf *out)
 {
     struct certificate_total total = certificate_sum(certificate);
+
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "messages", total.messages);
     jwrite_member_u64(out, "deletes", total.deletes);
@@ -325,6 +339,7 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     buf_put_u8(out, ']');
 }
 
+/* Writes the field "remains": what an erasure does not remove, for programs and in words. */
 static void put_remains(struct buf *out, const struct certificate_statement *statement)
 {
     bool forgets = statement->job != NULL && statement->job->selection.forget_channels;
@@ -373,8 +388,8 @@ void document_append_issuer_text(const struct jvalue *document, struct buf *out)
     canonical_append(document, signature, out);
 }
 
-/* Appends the text that a member signs for its statement. Appends nothing if a text of the statement is not UTF-8. The
- * signature is then worthless: certificate_is_signed refuses it. */
+/* Appends the text that a member signs for its statement. Appends nothing if a text of the statement is not UTF-8.
+ * The signature is then worthless: certificate_is_signed refuses it. */
 static void append_statement(const struct certificate_statement *statement, struct buf *out)
 {
     struct buf shared_json = BUF_INIT, member_json = BUF_INIT;
@@ -383,6 +398,7 @@ static void append_statement(const struct certificate_statement *statement, stru
     buf_put_u8(&shared_json, '}');
     append_member(statement, &member_json);
 
+    /* The canonical form is made from parsed values, exactly as a verifier makes it. */
     const struct jvalue *shared, *member;
     struct arena arena;
     arena_init(&arena);
@@ -415,6 +431,7 @@ bool certificate_is_signed(const struct certificate_part *part)
 
 /* ---- the document ------------------------------------------------------------------------------- */
 
+/* Appends the whole document except the issuer's signature. */
 static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
@@ -442,6 +459,7 @@ enum err certificate_write(const struct certificate *certificate, const struct c
     struct buf json = BUF_INIT, text = BUF_INIT;
     append_unsigned(certificate, key, &json);
 
+    /* The issuer signs the canonical form, for which the document must be parsed. */
     const struct jvalue *document;
     struct arena arena;
     arena_init(&arena);

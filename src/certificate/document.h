@@ -11,7 +11,8 @@
 
 /* ---- document.c --------------------------------------------------------------------------------- */
 
-/* Appends the text that a member signs: its own `member`, and all of the document that the issuer does not add. */
+/* Appends the text that a member signs: its own `member` object, and all fields of the document except those that
+ * the issuer adds. */
 void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out);
 /* Appends the text that the issuer signs: the document without its signature. */
 void document_append_issuer_text(const struct jvalue *document, struct buf *out);
@@ -20,8 +21,8 @@ void document_append_total(const struct certificate *certificate, struct buf *ou
 
 /* ---- read.c ------------------------------------------------------------------------------------- */
 
-/* Converts a parsed document, and checks the form of all that a single node could have written. It checks no signature.
- * The content of *ret is in arena, or borrowed from the document.
+/* Converts a parsed document into *ret. Checks the form of every field that one node alone could have written, but
+ * no signature. The content of *ret is in arena, or borrowed from the document.
  * Errors: ERR_BAD_FORMAT; ERR_NOT_SUPPORTED if this version does not know the document's format */
 MUST_USE enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret,
                                 struct why *why);

@@ -32,10 +32,12 @@ static void append_file(EVP_PKEY *pair, struct buf *out)
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
     char *data = NULL, public_text[CERTIFICATE_KEY_TEXT_SIZE];
     assert(text != NULL);
+
     int written = PEM_write_bio_PKCS8PrivateKey(text, pair, NULL, NULL, 0, NULL, NULL);
     assert(written == 1);
     (void)written;
     long len = BIO_get_mem_data(text, &data);
+
     certificate_key_public(&(struct certificate_key){pair}, public_key);
     certificate_key_format(public_key, public_text);
     buf_printf(out, "%.*sPublic key: %s\n", (int)len, data, public_text);
@@ -56,6 +58,7 @@ static enum err make_file(const char *path, EVP_PKEY **ret_pair, struct why *why
     *ret_pair = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
     assert(*ret_pair != NULL);
     append_file(*ret_pair, &text);
+
     enum err err = file_write_atomic(path, buf_bytes(&text), 0600, why);
     cleanse(&text);
     return err;
@@ -74,12 +77,15 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
         *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t)"");
         BIO_free(text);
         ERR_clear_error();
+
+        /* Write the key again, and compare. `expected` stays empty if the file has no Ed25519 key. */
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
             append_file(*ret_pair, &expected);
         if (expected.len == 0 || !bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)))
             err = why_set(why, ERR_BAD_FORMAT,
                           "%s is damaged: put back a copy, or remove it to give the node a new key", path);
     }
+
     cleanse(&pem);
     cleanse(&expected);
     return err;
@@ -93,6 +99,7 @@ enum err certificate_key_open(const char *path, struct certificate_key **ret, st
         EVP_PKEY_free(pair);
         return err;
     }
+
     *ret = alloc(sizeof(**ret));
     (*ret)->pair = pair;
     return OK;
@@ -119,6 +126,7 @@ void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], cha
     uint8_t der[DER_BYTES];
     memcpy(der, der_prefix, DER_PREFIX_BYTES);
     memcpy(der + DER_PREFIX_BYTES, public_key, CERTIFICATE_KEY_BYTES);
+
     base64_encode(bytes_of(der, sizeof(der)), (uint8_t *)ret_text);
     ret_text[CERTIFICATE_KEY_TEXT_SIZE - 1] = '\0';
 }
@@ -128,10 +136,13 @@ bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY
     struct arena arena;
     struct bytes der;
     arena_init(&arena);
+
+    /* The decoded text must be der_prefix, followed by the key. */
     bool is_key = text.len == CERTIFICATE_KEY_TEXT_SIZE - 1 && base64_decode(text, &arena, &der) &&
                   bytes_has_prefix(der, bytes_of(der_prefix, DER_PREFIX_BYTES)) && der.len == DER_BYTES;
     if (is_key)
         memcpy(ret_public, der.data + DER_PREFIX_BYTES, CERTIFICATE_KEY_BYTES);
+
     arena_done(&arena);
     return is_key;
 }
@@ -144,6 +155,7 @@ void key_sign(const struct certificate_key *key, struct bytes text, uint8_t ret_
                      EVP_DigestSign(context, ret_signature, &len, text.data, text.len) == 1;
     assert(is_signed && len == CERTIFICATE_SIGNATURE_BYTES);
     (void)is_signed;
+
     EVP_MD_CTX_free(context);
 }
 
@@ -154,6 +166,7 @@ bool key_verify(const uint8_t public_key[CERTIFICATE_KEY_BYTES], struct bytes te
     EVP_MD_CTX *context = EVP_MD_CTX_new();
     bool is_valid = key != NULL && context != NULL && EVP_DigestVerifyInit(context, NULL, NULL, NULL, key) == 1 &&
                     EVP_DigestVerify(context, signature, CERTIFICATE_SIGNATURE_BYTES, text.data, text.len) == 1;
+
     EVP_MD_CTX_free(context);
     EVP_PKEY_free(key);
     ERR_clear_error();

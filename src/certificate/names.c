@@ -22,6 +22,7 @@ static struct bytes hash_of(struct bytes text, struct arena *arena)
     uint8_t hash[SHA256_DIGEST_LENGTH];
     int status = EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL);
     assert(status == 1 && "out of memory");
+
     static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into a selection");
     char *digits = arena_alloc(arena, SELECTION_HASH_DIGITS + 1);
     format_hex(hash, sizeof(hash), digits);
@@ -48,6 +49,7 @@ struct bytes certificate_hash_salted(const char *salt, struct bytes secret, stru
     struct buf text = BUF_INIT;
     buf_printf(&text, "%s\n", salt);
     buf_append_bytes(&text, secret);
+
     struct bytes digits = hash_of(buf_bytes(&text), arena);
     buf_done(&text);
     return digits;
@@ -59,6 +61,7 @@ static void put_line(struct buf *text, const char *condition, struct bytes name)
 {
     if (name.len == 0)
         return;
+
     buf_printf(text, "%s=", condition);
     buf_append_bytes(text, name);
     buf_put_u8(text, '\n');
@@ -71,6 +74,7 @@ struct bytes certificate_hash_names(const char *salt, const struct selection *se
         put_line(&text, "from_uid", name);
     put_line(&text, "channel_id", selection->channel_id);
     put_line(&text, "channel_prefix", selection->channel_prefix);
+
     struct bytes digits = certificate_hash_salted(salt, buf_bytes(&text), arena);
     buf_done(&text);
     return digits;

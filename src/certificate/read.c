@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Converts a parsed document into a struct certificate.
  *
- * The fields that every member has signed are read leniently: they are only shown, and a missing one becomes 0. All others
- * are read strictly, because one node alone can write them. So it cannot make a document carry a text of its own. */
+ * The fields that every member has signed are read leniently: they are only shown, and a missing one becomes 0. All
+ * others are read strictly, because one node alone can write them. So one node cannot make a document carry a text
+ * of its own. */
 #include <string.h>
 
 #include "certificate/document.h"
@@ -16,6 +17,7 @@
 
 /* ---- values ------------------------------------------------------------------------------------- */
 
+/* Like jvalue_find, but also returns NULL if `object` is NULL or is not an object. */
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
     return object == NULL || object->kind != JVALUE_OBJECT ? NULL : jvalue_find(object, name);
@@ -26,6 +28,7 @@ static bool has_kind(const struct jvalue *value, enum jvalue_kind kind)
     return value != NULL && value->kind == kind;
 }
 
+/* Returns whether value is an object with exactly `count` members. */
 static bool is_object_of(const struct jvalue *value, uint32_t count)
 {
     return has_kind(value, JVALUE_OBJECT) && value->count == count;
@@ -37,7 +40,7 @@ static struct bytes get_text(const struct jvalue *object, const char *name)
     return has_kind(value, JVALUE_STRING) ? value->string : BYTES_NONE;
 }
 
-/* A large count is a string of digits. */
+/* Returns a count, or 0. It is a number, or a string of digits if it is too large for one (put_count in document.c). */
 static uint64_t get_count(const struct jvalue *object, const char *name)
 {
     uint64_t count = 0;
@@ -64,6 +67,7 @@ static uint64_t get_time(const struct jvalue *object, const char *name)
     return times_parse(get_text(object, name), 0, &wall_ms) ? wall_ms : 0;
 }
 
+/* Returns the value of a string of lower-case hex digits. The digits are not checked. */
 static uint64_t get_hex(const struct jvalue *object, const char *name)
 {
     struct bytes text = get_text(object, name);
@@ -75,6 +79,7 @@ static uint64_t get_hex(const struct jvalue *object, const char *name)
     return value;
 }
 
+/* Parses the number before the next `end`, and moves *text past both. Returns 0 if it is not a number. */
 static uint64_t take_number(struct bytes *text, char end)
 {
     uint64_t value = 0;
@@ -102,6 +107,7 @@ static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_
         ranges[i].start = take_number(&text, '-');
         ranges[i].end = take_number(&text, ' ');
     }
+
     record->ranges = ranges;
     record->ranges_count = count;
 }
@@ -110,12 +116,15 @@ static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_
 static const struct msg_delete_record *read_record(const struct jvalue *object, struct arena *arena)
 {
     struct msg_delete_record *record = arena_zero(arena, sizeof(*record));
+
     struct bytes id = get_text(object, "delete_id");
     record->slot = (uint32_t)take_number(&id, '-');
     record->log_index = take_number(&id, '-');
+
     record->channel.type = (uint8_t)get_count(object, "channel_type");
     record->channel.id = get_text(object, "channel_id");
     read_seqs(get_text(object, "seqs"), arena, record);
+
     record->deleted_count = get_count(object, "deleted_count");
     record->already_deleted = get_count(object, "already_deleted");
     record->origin.replaced_version = get_count(object, "replaced_version");
@@ -124,6 +133,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     return record;
 }
 
+/* Returns the flag `condition` if the job's field "withheld" has `name` set to true, and otherwise 0. */
 static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
 {
     return get_bool(find(job, "withheld"), name) ? condition : 0;
@@ -134,8 +144,10 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
 {
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
     uint64_t type, slots = 0;
+
     job->id = get_text(object, "job_id");
     get_texts(object, delete_origin_given(&job->origin));
+
     job->selection.before_ms = get_time(object, "before");
     job->selection.channel_type =
         type_filter_of(canonical_get_number(find(object, "channel_type"), &type) ? (uint8_t)type : CHANNEL_TYPE_ANY);
@@ -145,26 +157,31 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
                               get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
+
     job->has_blocked = get_bool(object, "block");
     (void)canonical_get_number(find(object, "slots"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
     return job;
 }
 
+/* Reads the ids of the removed nodes into the statement. Items that are not numbers are skipped. */
 static void read_removed(const struct jvalue *list, struct arena *arena, struct certificate_statement *statement)
 {
     if (!has_kind(list, JVALUE_ARRAY))
         return;
+
     uint64_t *nodes = arena_zero(arena, list->count * sizeof(*nodes));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next)
         statement->removed_count += canonical_get_number(item, &nodes[statement->removed_count]);
     statement->removed = nodes;
 }
 
+/* Reads the sentences that say what can remain. Items that are not strings are skipped. */
 static void read_sentences(const struct jvalue *list, struct arena *arena, struct certificate *certificate)
 {
     if (!has_kind(list, JVALUE_ARRAY))
         return;
+
     struct bytes *sentences = arena_zero(arena, list->count * sizeof(*sentences));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next)
         if (item->kind == JVALUE_STRING)
@@ -172,6 +189,7 @@ static void read_sentences(const struct jvalue *list, struct arena *arena, struc
     certificate->remains = sentences;
 }
 
+/* Returns whether text is the identity of a cluster: 16 hex digits. */
 static bool is_identity(struct bytes text)
 {
     enum { DIGITS = 16 };
@@ -215,6 +233,7 @@ static bool read_signed(const struct jvalue *object, struct arena *arena, uint8_
     if (!base64_decode(get_text(object, "signature"), arena, &signature) ||
         signature.len != CERTIFICATE_SIGNATURE_BYTES)
         return false;
+
     memcpy(ret_signature, signature.data, signature.len);
     return certificate_key_parse(get_text(object, "public_key"), ret_key);
 }
@@ -229,6 +248,8 @@ static bool read_slot(struct bytes text, uint32_t slots_count, struct certificat
     uint64_t slot = 0, voters = 0;
     bool is_valid = number_parse(words_take(&text, ':'), slots_count - 1, &slot) &&
                     number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, &voters);
+
+    /* `facts` is the rest of the text, on which all members must agree. */
     *ret =
         (struct certificate_slot){.slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .facts = text};
     ret->purged_from = read_node_set(words_take(&text, ':'));
@@ -257,12 +278,14 @@ static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, 
         if (i > 0 && slots[i].slot <= slots[i - 1].slot)
             return false;
     }
+
     statement->slots = slots;
     statement->slots_count = (uint32_t)count;
     return true;
 }
 
-/* A delete has one slot. A member adds only the number of its voters to the field "delete". */
+/* Reads what a member states about the one slot of a delete. The member adds only the number of voters. The rest
+ * comes from `subject`, the field "delete". */
 static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *subject, struct arena *arena,
                                 struct certificate_statement *statement)
 {
@@ -304,6 +327,7 @@ static bool read_part(const struct jvalue *document, const struct jvalue *item, 
     return read_slot_of_delete(member, find(document, "delete"), arena, statement);
 }
 
+/* Reads the field "members". Each part begins as a copy of `shared`. */
 static enum err read_parts(const struct jvalue *document, const struct certificate_statement *shared,
                            struct arena *arena, struct certificate *certificate, struct why *why)
 {
@@ -318,11 +342,14 @@ static enum err read_parts(const struct jvalue *document, const struct certifica
         if (!read_part(document, item, arena, &parts[count++]))
             return why_set(why, ERR_BAD_FORMAT, "item %u of 'members' has the wrong form", count);
     }
+
     certificate->parts = parts;
     certificate->parts_count = count;
     return OK;
 }
 
+/* Reads the field "consumers", which is missing if there are none, and null if they are unknown. Returns false if it
+ * has the wrong form. */
 static bool read_consumers(const struct jvalue *counts, struct certificate *certificate)
 {
     certificate->are_consumers_unknown = has_kind(counts, JVALUE_NULL);
@@ -342,6 +369,7 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
         err = read_parts(document, &shared, arena, ret, why);
     if (err != OK)
         return err;
+
     read_sentences(find(find(document, "remains"), "in_words"), arena, ret);
 
     if (!read_consumers(find(document, "consumers"), ret))

@@ -18,8 +18,8 @@ struct saved_key {
 struct saved_keys {
     struct saved_key *items; /* in an arena */
     uint32_t count, capacity;
-    /* The number of replicas of a slot, which decides how many must sign. It is the highest number in any line. Otherwise a
-     * forger could date a certificate back to a time when the cluster was smaller. */
+    /* The number of replicas of a slot, which decides how many must sign. It is the highest number in any line.
+     * Otherwise a forger could date a certificate back to a time when the cluster was smaller. */
     uint64_t replicas;
 };
 
@@ -35,6 +35,7 @@ static struct bytes take_word(struct bytes *line)
 {
     if (line->len == 0)
         return BYTES_NONE;
+
     size_t from = 0;
     while (from < line->len && is_blank(line->data[from]))
         from++;
@@ -62,7 +63,8 @@ static bool has_key(const struct saved_key *saved, const uint8_t key[CERTIFICATE
     return memcmp(saved->key, key, CERTIFICATE_KEY_BYTES) == 0;
 }
 
-/* Keeps each line once. A file to which the keys are appended every day has few different ones. */
+/* Adds a line to the keys, unless they have it already. A file to which the keys are appended every day has many
+ * lines, but few different ones. */
 static void add_line(struct saved_keys *keys, const struct saved_key *line, struct arena *arena)
 {
     for (const struct saved_key *old = keys->items; old != NULL && old < keys->items + keys->count; old++)
@@ -76,11 +78,12 @@ static void add_line(struct saved_keys *keys, const struct saved_key *line, stru
     keys->replicas = MAX(keys->replicas, line->replicas);
 }
 
-/* A damaged line is an error, because it may be the only one that tells of a growth. */
+/* Reads the lines of one cluster from the saved text. A damaged line is an error, because it may be the only one
+ * that shows that the cluster has had more replicas. */
 static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
                           struct why *why)
 {
-    /* Windows PowerShell 5 appends in UTF-16. Those lines would be skipped, and with them a growth. */
+    /* Windows PowerShell 5 appends in UTF-16. Such lines would be skipped, although they may have more replicas. */
     if (words_have_zero(text))
         return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
 
@@ -104,6 +107,7 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
 
 /* ---- comparing ---------------------------------------------------------------------------------- */
 
+/* Checks that a line of the saved keys has this node with this key. */
 static enum err check_saved(const struct saved_keys *keys, uint64_t node, const uint8_t key[CERTIFICATE_KEY_BYTES],
                             struct why *why)
 {
@@ -116,9 +120,9 @@ static enum err check_saved(const struct saved_keys *keys, uint64_t node, const 
                    (unsigned long long)node);
 }
 
-/* Whether one person may have the keys of both parts: they were saved with the same name. A node that replaces itself keeps
- * its name and gets a new id and key, so whoever runs it can collect keys. A key can have several names, because a single
- * node gets its name when the cluster grows. */
+/* Returns whether one person may have the keys of both parts, because they were saved with the same name. A node
+ * that replaces itself keeps its name and gets a new id and key, so whoever runs it can collect keys. A key can have
+ * several names, because a single node gets its name when the cluster grows. */
 static bool is_same_signer(const struct saved_keys *keys, const struct certificate_part *a,
                            const struct certificate_part *b)
 {
@@ -136,8 +140,8 @@ static bool is_same_signer(const struct saved_keys *keys, const struct certifica
 static uint32_t count_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
     static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
-    uint64_t stated_by[SLOTS_MAX] = {0};
-    uint8_t counts[SLOTS_MAX] = {0};
+    uint64_t stated_by[SLOTS_MAX] = {0}; /* by slot: the set of parts that have a statement about it */
+    uint8_t counts[SLOTS_MAX] = {0};     /* by slot: the number of different signers */
 
     /* A part counts for a slot unless an earlier part of that slot has the same signer. */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
@@ -160,11 +164,13 @@ static uint32_t count_signers(const struct certificate *certificate, const struc
     return fewest;
 }
 
+/* Checks that the signers are a majority of the highest number of replicas that the cluster has had. */
 static enum err check_majority(uint32_t signers, const struct saved_keys *keys, struct why *why)
 {
     if (signers > keys->replicas / 2)
         return OK;
 
+    /* For the error, find the largest size of the cluster at which these signers were enough. */
     unsigned long long most = keys->replicas, fewer = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)

@@ -10,6 +10,7 @@
 
 /* ---- signatures --------------------------------------------------------------------------------- */
 
+/* Checks the signature of the issuer, and then that of each member. */
 static enum err check_signatures(const struct jvalue *document, const struct certificate *certificate, struct why *why)
 {
     struct buf text = BUF_INIT;
@@ -18,6 +19,7 @@ static enum err check_signatures(const struct jvalue *document, const struct cer
     if (!key_verify(certificate->issuer_key, buf_bytes(&text), certificate->issuer_signature))
         err = why_set(why, ERR_BAD_FORMAT, "the signature of the whole document is not valid");
 
+    /* document_read has checked the list, and has made one part for each of its items. */
     const struct jvalue *item = jvalue_find(document, "members")->first;
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++, item = item->next) {
         const struct certificate_part *part = &certificate->parts[i];
@@ -27,12 +29,14 @@ static enum err check_signatures(const struct jvalue *document, const struct cer
             err = why_set(why, ERR_BAD_FORMAT, "the signature of node %llu is not valid",
                           (unsigned long long)part->statement.node);
     }
+
     buf_done(&text);
     return err;
 }
 
 /* ---- majorities --------------------------------------------------------------------------------- */
 
+/* Checks that no node has signed twice, which would count it twice towards a majority. */
 static enum err check_nodes_differ(const struct certificate *certificate, struct why *why)
 {
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
@@ -93,7 +97,7 @@ static enum err check_slots(const struct certificate *certificate, struct why *w
 
 /* ---- sums --------------------------------------------------------------------------------------- */
 
-/* Whether the two have the same canonical form. */
+/* Returns whether value and the JSON text have the same canonical form. */
 static bool is_same_value(const struct jvalue *value, struct bytes json, struct arena *arena)
 {
     const struct jvalue *other;
@@ -124,7 +128,8 @@ static enum err check_total(const struct jvalue *document, const struct certific
     return is_right ? OK : why_set(why, ERR_BAD_FORMAT, "'total' does not follow from what the members have signed");
 }
 
-/* Any other file is a slip, and must not be called a forgery: it is empty, or the file of keys. */
+/* Returns whether the first character after white space is '{'. Any other file, such as an empty one or the file of
+ * keys, was given by mistake, and must not be reported as a forgery. */
 static bool begins_with_brace(struct bytes text)
 {
     static const char blanks[] = {' ', '\t', '\r', '\n'};

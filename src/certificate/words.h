@@ -15,8 +15,10 @@ static inline struct bytes words_take(struct bytes *text, char separator)
 {
     if (text->len == 0)
         return BYTES_NONE;
+
     const uint8_t *found = memchr(text->data, separator, text->len);
     struct bytes taken = bytes_of(text->data, found == NULL ? text->len : (size_t)(found - text->data));
+
     size_t used = taken.len + (found != NULL);
     *text = bytes_of(text->data + used, text->len - used);
     return taken;
