@@ -22,10 +22,12 @@ static void fill_tables(void)
 {
     memset(tables.standard_values, NOT_A_DIGIT, sizeof(tables.standard_values));
     memset(tables.url_values, NOT_A_DIGIT, sizeof(tables.url_values));
+
     for (int i = 0; i < 64; i++) {
         tables.standard_values[(uint8_t)standard_digits[i]] = (uint8_t)i;
         tables.url_values[(uint8_t)url_digits[i]] = (uint8_t)i;
     }
+
     for (int i = 0; i < 4096; i++) {
         tables.pairs[i][0] = (uint8_t)standard_digits[i >> 6];
         tables.pairs[i][1] = (uint8_t)standard_digits[i & 63];
@@ -35,6 +37,8 @@ static void fill_tables(void)
 void base64_encode(struct bytes bytes, uint8_t *ret_text)
 {
     pthread_once(&tables_once, fill_tables);
+
+    /* Three bytes are 24 bits, which give two pairs of characters. */
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
     while (left >= 3) {
@@ -47,6 +51,8 @@ void base64_encode(struct bytes bytes, uint8_t *ret_text)
     }
     if (left == 0)
         return;
+
+    /* One or two bytes are left. Pad them to four characters. */
     uint32_t bits = (uint32_t)at[0] << 16 | (left == 2 ? (uint32_t)at[1] << 8 : 0);
     memcpy(ret_text, tables.pairs[bits >> 12], 2);
     ret_text[2] = left == 2 ? tables.pairs[bits & 4095][0] : '=';
@@ -58,14 +64,15 @@ void base64_append(struct buf *buf, struct bytes bytes)
     base64_encode(bytes, buf_extend(buf, base64_encoded_len(bytes.len)));
 }
 
-/* Decodes four characters at a time. An invalid character sets the top bit of its value; this is
- * checked once at the end. In a last group of two or three characters, the unused bits must be
- * zero. */
+/* Decodes text without padding. `values` is the table of its alphabet. Returns false if the text is invalid. */
 static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena, struct bytes *ret)
 {
     size_t rest = text.len % 4;
     if (rest == 1)
         return false;
+
+    /* Decode four characters at a time. An invalid character sets NOT_A_DIGIT in `seen`, which is checked at the
+     * end. */
     uint8_t *out = arena_alloc(arena, text.len / 4 * 3 + 3), *to = out;
     const uint8_t *at = text.data;
     uint8_t seen = 0;
@@ -77,6 +84,8 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
         *to++ = (uint8_t)(bits >> 8);
         *to++ = (uint8_t)bits;
     }
+
+    /* The last two or three characters give one or two bytes. The unused bits must be zero. */
     if (rest >= 2) {
         uint8_t a = values[at[0]], b = values[at[1]], c = rest == 3 ? values[at[2]] : 0;
         seen |= a | b | c;
@@ -87,6 +96,7 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
         if (rest == 3)
             *to++ = (uint8_t)(bits >> 8);
     }
+
     if ((seen & NOT_A_DIGIT) != 0)
         return false;
     *ret = bytes_of(out, (size_t)(to - out));
@@ -98,6 +108,8 @@ bool base64_decode(struct bytes text, struct arena *arena, struct bytes *ret)
     pthread_once(&tables_once, fill_tables);
     if (text.len % 4 != 0)
         return false;
+
+    /* Remove the one or two characters of padding. */
     if (text.len > 0 && text.data[text.len - 1] == '=')
         text.len -= text.data[text.len - 2] == '=' ? 2 : 1;
     return decode(text, tables.standard_values, arena, ret);
@@ -107,6 +119,8 @@ void base64url_append(struct buf *buf, struct bytes bytes)
 {
     size_t start = buf->len;
     base64_append(buf, bytes);
+
+    /* Turn the standard encoding into that for URLs. */
     while (buf->len > start && buf->data[buf->len - 1] == '=')
         buf->len--;
     for (size_t i = start; i < buf->len; i++)

@@ -19,7 +19,7 @@ void base64_append(struct buf *buf, struct bytes bytes);
 /* Decodes text into arena. Returns false, and leaves *ret unset, if text is not strict base64. */
 bool base64_decode(struct bytes text, struct arena *arena, struct bytes *ret);
 
-/* The same with the alphabet for URLs (section 5) and without padding. Used for cursors. */
+/* These two functions use the alphabet for URLs (section 5), and no padding. Cursors are encoded with them. */
 void base64url_append(struct buf *buf, struct bytes bytes);
 bool base64url_decode(struct bytes text, struct arena *arena, struct bytes *ret);
 

@@ -32,6 +32,7 @@ void flag_list_done(struct flag_list *list)
     list->count = 0;
 }
 
+/* This and the next set functions parse the text of a value, and store it in the flag's target. */
 static enum err set_number(const struct flag *flag, const char *text, struct why *why)
 {
     uint64_t value = 0;
@@ -41,6 +42,7 @@ static enum err set_number(const struct flag *flag, const char *text, struct why
     if (value < flag->min || value > max)
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu to %llu", flag->name,
                        (unsigned long long)flag->min, (unsigned long long)max);
+
     *(uint64_t *)flag->target = value;
     return OK;
 }
@@ -54,6 +56,7 @@ static enum err set_time(const struct flag *flag, const char *text, struct why *
     if (flag->max != 0 && (ms < flag->min || ms > flag->max))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu ms to %llu ms", flag->name,
                        (unsigned long long)flag->min, (unsigned long long)flag->max);
+
     *(uint64_t *)flag->target = ms;
     return OK;
 }
@@ -99,6 +102,7 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
     return err;
 }
 
+/* Returns whether `written` is the flag's name. The user may have typed '_' for '-'. */
 static bool is_name(const char *name, struct bytes written)
 {
     size_t at = 0;
@@ -125,6 +129,8 @@ static enum err unknown_flag(const struct flag *flags, size_t count, const char 
     const char *start = word + strspn(word, "-");
     struct bytes wrong = bytes_of(start, strcspn(start, "=")), meant = BYTES_NONE;
     struct buf names = BUF_INIT;
+
+    /* Look for a name that ends with "-" and the wrong one. Meanwhile collect the names for words_nearest. */
     for (size_t i = 0; i < count && meant.len == 0; i++) {
         const char *name = flags[i].name;
         size_t len = strlen(name);
@@ -134,30 +140,33 @@ static enum err unknown_flag(const struct flag *flags, size_t count, const char 
     }
     if (meant.len == 0)
         meant = words_nearest(buf_string(&names), wrong);
+
     int shown = (int)strcspn(word, "="); /* leave the value out of the error: it may be a secret */
     if (meant.len == 0)
         why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; see --help", shown, word);
     else
         why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; did you mean '--%.*s'?", shown, word, (int)meant.len,
                 (const char *)meant.data);
+
     buf_done(&names);
     return ERR_BAD_PARAMETER;
 }
 
-/* A list that has only commas is empty, too. */
+/* Returns whether a flag's value is empty. A list that has only commas is empty too. */
 static bool is_empty(const struct flag *flag, const char *value)
 {
     size_t commas = flag->kind == FLAG_LIST ? strspn(value, ",") : 0;
     return value[commas] == '\0';
 }
 
-/* A second value would replace the first. Whoever writes `--from-uid ann --from-uid bob` means both. */
+/* Returns whether a flag may be given more than once. For other flags, a second value would silently replace the
+ * first, although whoever writes `--from-uid ann --from-uid bob` means both. */
 static bool may_repeat(const struct flag *flag)
 {
     return flag->kind == FLAG_SWITCH || flag->kind == FLAG_LIST || flag->set != NULL || flag->last_wins;
 }
 
-/* is_seen has one item for each flag. */
+/* Implements flags_parse. is_seen has one item for each flag, and records which flags were given. */
 static enum err parse_words(const struct flag *flags, size_t count, bool *is_seen, int argc, char *const *argv,
                             struct flag_words *words, struct why *why)
 {
@@ -168,6 +177,7 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
             flags_have_ended = true;
             continue;
         }
+
         bool is_flag = !flags_have_ended && word[0] == '-' && word[1] != '\0'; /* "-" alone is an argument */
         if (!is_flag) {
             if (words == NULL || words->count == words->max)
@@ -175,6 +185,7 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
             words->items[words->count++] = word;
             continue;
         }
+
         size_t len = strcspn(word, "=");
         const struct flag *flag = flags_find(flags, count, bytes_of(word, len));
         if (flag == NULL)
@@ -195,6 +206,7 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
             return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
                            argv[i + 1], flag->name);
         }
+
         if (value != NULL && is_empty(flag, value) && flag->set == NULL)
             return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
         enum err err = flag->set != NULL ? flag->set(flag, value, why) : set_value(flag, value, why);
@@ -225,6 +237,7 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
             buf_printf(out, "  --%s", flag->name);
         if (flag->kind != FLAG_SWITCH)
             buf_printf(out, flag->kind == FLAG_OPTIONAL_TIME ? "[=%s]" : " %s", flag->value);
+
         size_t column = out->len - start;
         /* scripts/tools/help-to-man finds the description by the two spaces before it. */
         buf_printf(out, "%*s  %s\n", column < HELP_COLUMN ? (int)(HELP_COLUMN - column) : 0, "", flag->help);

@@ -73,6 +73,7 @@ json_t *jtree_object(const struct jtree_member *members)
     return object;
 }
 
+/* Callback for json_dump_callback: appends a part of the output to the struct buf. */
 static int append_part(const char *part, size_t len, void *buf)
 {
     buf_append(buf, part, len);

@@ -11,10 +11,10 @@
 #include "text/number.h"
 
 struct parser {
-    const uint8_t *start, *at, *end;
+    const uint8_t *start, *at, *end; /* the text is [start, end), and `at` is the next byte to read */
     struct arena *arena;
-    uint32_t node_depth, values;
-    struct bytes *keys; /* owned; keys of all open objects, innermost last */
+    uint32_t node_depth, values; /* node_depth: see jvalue_parse. values: the number of nodes so far */
+    struct bytes *keys;          /* owned; keys of all open objects, innermost last */
     uint32_t keys_count, keys_capacity;
     struct why *why;
 };
@@ -25,6 +25,7 @@ enum { KEYS_COMPARED_IN_PAIRS = 12 };
  * which takes less than half the time. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret);
 
+/* Returns ERR_BAD_JSON with the text `what`, and the line and column of `where`. */
 static enum err fault(struct parser *p, const uint8_t *where, const char *what)
 {
     size_t line = 1;
@@ -35,6 +36,7 @@ static enum err fault(struct parser *p, const uint8_t *where, const char *what)
             line_start = at + 1;
         }
     }
+
     return why_set(p->why, ERR_BAD_JSON, "%s at line %zu column %zu", what, line, (size_t)(where - line_start) + 1);
 }
 
@@ -49,6 +51,7 @@ static int32_t read_hex4(const struct parser *p, const uint8_t *at)
 {
     if (p->end - at < 4)
         return -1;
+
     int32_t ret = 0;
     for (int i = 0; i < 4; i++) {
         int digit = number_hex_digit(at[i]);
@@ -69,21 +72,26 @@ static int32_t read_unicode(struct parser *p)
     p->at += 4;
     if (point < 0xd800 || point > 0xdfff)
         return point;
+
+    /* A surrogate must be a high one (0xd800 to 0xdbff), followed by the escape of a low one. */
     if (point > 0xdbff || p->end - p->at < 6 || p->at[0] != '\\' || p->at[1] != 'u')
         return -1;
     int32_t low = read_hex4(p, p->at + 2);
     if (low < 0xdc00 || low > 0xdfff)
         return -1;
+
     p->at += 6;
     return 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
 }
 
+/* Writes a code point in UTF-8, and returns the position after it. */
 static uint8_t *put_point(uint8_t *to, int32_t point)
 {
     if (point < 0x80) {
         *to++ = (uint8_t)point;
         return to;
     }
+
     if (point < 0x800) {
         *to++ = (uint8_t)(0xc0 | point >> 6);
     } else {
@@ -108,6 +116,7 @@ static enum err read_escape(struct parser *p, uint8_t **to)
         return fault(p, where, "a string is not terminated");
     uint8_t c = p->at[1];
     p->at += 2;
+
     if (c == 'u') {
         int32_t point = read_unicode(p);
         if (point < 0)
@@ -116,6 +125,7 @@ static enum err read_escape(struct parser *p, uint8_t **to)
             *to = put_point(*to, point);
         return OK;
     }
+
     const char *found = c == 0 ? NULL : strchr(from, c);
     if (found == NULL)
         return fault(p, where, "an unknown escape");
@@ -126,8 +136,9 @@ static enum err read_escape(struct parser *p, uint8_t **to)
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns whether word has a byte that ends a run of plain characters: a quote, a backslash, or one
- * below 0x20. (Anderson's bit trick: subtracting 1 borrows from a zero byte.) */
+/* Returns whether one of the eight bytes of word ends a run of plain characters: a quote, a backslash, or a byte below
+ * 0x20. This is from Anderson's "Bit Twiddling Hacks": (x - n) & ~x has the top bit of a byte set if that byte of x is
+ * less than n. The XOR with a character turns the bytes that equal it into 0, which is less than 1. */
 static bool has_special(uint64_t word)
 {
     uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
@@ -139,6 +150,7 @@ static bool has_special(uint64_t word)
 /* Moves past plain characters, to a quote, a backslash, a control character or the end. */
 static void skip_plain(struct parser *p)
 {
+    /* Test eight bytes at a time, and then find the exact position byte by byte. */
     uint64_t word;
     while (p->end - p->at >= (ptrdiff_t)sizeof(word)) {
         memcpy(&word, p->at, sizeof(word));
@@ -146,6 +158,7 @@ static void skip_plain(struct parser *p)
             break;
         p->at += sizeof(word);
     }
+
     while (p->at < p->end && *p->at != '"' && *p->at != '\\' && *p->at >= 0x20)
         p->at++;
 }
@@ -161,8 +174,10 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         p->at++;
         return OK;
     }
+
+    /* Find the closing quote to size the result: a decoded string is never longer than its source. */
     uint8_t *out = NULL, *to = NULL;
-    if (ret != NULL) { /* a decoded string is never longer than its source */
+    if (ret != NULL) {
         const uint8_t *quote = p->at;
         while (quote < p->end && *quote != '"')
             quote += *quote == '\\' && p->end - quote > 1 ? 2 : 1;
@@ -170,6 +185,7 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         memcpy(out, first, (size_t)(p->at - first));
         to = out + (p->at - first);
     }
+
     for (;;) {
         if (p->at >= p->end)
             return fault(p, first - 1, "a string is not terminated");
@@ -183,6 +199,7 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
                 return err;
             continue;
         }
+
         const uint8_t *plain = p->at;
         skip_plain(p);
         if (to != NULL) {
@@ -190,12 +207,14 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
             to += p->at - plain;
         }
     }
+
     p->at++;
     if (ret != NULL)
         *ret = bytes_of(out, (size_t)(to - out));
     return OK;
 }
 
+/* Moves past decimal digits. Returns false if there are none. */
 static bool skip_digits(struct parser *p)
 {
     const uint8_t *first = p->at;
@@ -204,6 +223,7 @@ static bool skip_digits(struct parser *p)
     return p->at > first;
 }
 
+/* Stores the integer whose text is [at, end) in *ret. Leaves *ret unchanged if it does not fit into an int64_t. */
 static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *end)
 {
     bool is_negative = *at == '-';
@@ -213,6 +233,7 @@ static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *en
         if (__builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value) ||
             value > limit)
             return;
+
     ret->is_integer = true;
     ret->integer = is_negative ? (int64_t)(0 - value) : (int64_t)value;
 }
@@ -227,6 +248,7 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
         return fault(p, first, "an invalid number");
     if (*digits == '0' && p->at - digits > 1)
         return fault(p, first, "a number with a leading zero");
+
     bool is_plain = true;
     if (p->at < p->end && *p->at == '.') {
         is_plain = false;
@@ -234,6 +256,7 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
         if (!skip_digits(p))
             return fault(p, first, "an invalid number");
     }
+
     if (p->at < p->end && (*p->at | 0x20) == 'e') {
         is_plain = false;
         p->at++;
@@ -242,6 +265,7 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
         if (!skip_digits(p))
             return fault(p, first, "an invalid number");
     }
+
     if (ret == NULL)
         return OK;
     ret->kind = JVALUE_NUMBER;
@@ -250,12 +274,14 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
     return OK;
 }
 
+/* Parses true, false or null. */
 static enum err parse_word(struct parser *p, struct jvalue *ret)
 {
     static const struct {
         const char *word;
         enum jvalue_kind kind;
     } words[] = {{"true", JVALUE_TRUE}, {"false", JVALUE_FALSE}, {"null", JVALUE_NULL}};
+
     for (size_t i = 0; i < ARRAY_LEN(words); i++) {
         size_t len = strlen(words[i].word);
         if ((size_t)(p->end - p->at) >= len && memcmp(p->at, words[i].word, len) == 0) {
@@ -268,7 +294,8 @@ static enum err parse_word(struct parser *p, struct jvalue *ret)
     return fault(p, p->at, "an unexpected character");
 }
 
-/* Parses one element or member of a container. Creates a node for it unless it is deeper than p->node_depth. */
+/* Parses one element or member of a container, and counts it in parent. Creates a node for it unless it is deeper
+ * than p->node_depth. *last is the previous child of parent, or NULL, and is updated. */
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last)
 {
@@ -276,8 +303,11 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
         parent->count++;
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
+
+    /* The limit does not apply to trusted text (jvalue_parse). */
     if (++p->values > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
         return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
+
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
     child->key = key;
     if (*last == NULL)
@@ -285,6 +315,7 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
     else
         (*last)->next = child;
     *last = child;
+
     return parse_value(p, depth, child);
 }
 
@@ -293,16 +324,19 @@ static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret
     struct jvalue *last = NULL;
     if (ret != NULL)
         ret->kind = JVALUE_ARRAY;
+
     p->at++;
     skip_space(p);
     if (p->at < p->end && *p->at == ']') {
         p->at++;
         return OK;
     }
+
     for (;;) {
         enum err err = parse_child(p, depth + 1, BYTES_NONE, ret, &last);
         if (err != OK)
             return err;
+
         skip_space(p);
         if (p->at < p->end && *p->at == ',') {
             p->at++;
@@ -324,6 +358,7 @@ static int compare_keys(const void *a, const void *b)
 /* Returns whether two of the keys are equal. May reorder them. */
 static bool has_duplicate(struct bytes *keys, size_t count)
 {
+    /* For a few keys, comparing all pairs is cheaper than sorting. */
     if (count <= KEYS_COMPARED_IN_PAIRS) {
         for (size_t i = 1; i < count; i++) {
             for (size_t j = 0; j < i; j++)
@@ -332,6 +367,7 @@ static bool has_duplicate(struct bytes *keys, size_t count)
         }
         return false;
     }
+
     qsort(keys, count, sizeof(*keys), compare_keys);
     for (size_t i = 1; i < count; i++)
         if (bytes_is_equal(keys[i - 1], keys[i]))
@@ -339,6 +375,7 @@ static bool has_duplicate(struct bytes *keys, size_t count)
     return false;
 }
 
+/* Puts a key on the stack of the open objects, for the search for duplicates. */
 static enum err push_key(struct parser *p, struct bytes key)
 {
     if (p->keys_count == JVALUE_MAX_MEMBERS * (p->node_depth > JVALUE_MAX_DEPTH ? 2u : 1u))
@@ -348,6 +385,7 @@ static enum err push_key(struct parser *p, struct bytes key)
     return OK;
 }
 
+/* Parses `"key": value` in the object `ret`. */
 static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret, struct jvalue **last)
 {
     skip_space(p);
@@ -359,10 +397,12 @@ static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *re
         err = push_key(p, key);
     if (err != OK)
         return err;
+
     skip_space(p);
     if (p->at >= p->end || *p->at != ':')
         return fault(p, p->at, "expected ':'");
     p->at++;
+
     return parse_child(p, depth + 1, key, ret, last);
 }
 
@@ -373,16 +413,19 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
     struct jvalue *last = NULL;
     if (ret != NULL)
         ret->kind = JVALUE_OBJECT;
+
     p->at++;
     skip_space(p);
     if (p->at < p->end && *p->at == '}') {
         p->at++;
         return OK;
     }
+
     for (;;) {
         enum err err = parse_member(p, depth, ret, &last);
         if (err != OK)
             return err;
+
         skip_space(p);
         if (p->at < p->end && *p->at == ',') {
             p->at++;
@@ -393,6 +436,8 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
         p->at++;
         break;
     }
+
+    /* This object's keys are on top of the stack. Check them, and pop them. */
     if (has_duplicate(p->keys + keys_before, p->keys_count - keys_before))
         return fault(p, first, "a duplicate key in the object");
     p->keys_count = keys_before;
@@ -403,9 +448,11 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
 {
     if (depth > JVALUE_MAX_DEPTH && depth > p->node_depth)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);
+
     skip_space(p);
     if (p->at >= p->end)
         return fault(p, p->at, "a value is missing");
+
     const uint8_t *first = p->at;
     enum err err;
     if (*p->at == '"') {
@@ -421,6 +468,7 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
     } else {
         err = parse_word(p, ret);
     }
+
     if (ret != NULL)
         ret->raw = bytes_of(first, (size_t)(p->at - first));
     return err;
@@ -435,10 +483,12 @@ enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *aren
                             .arena = arena,
                             .node_depth = node_depth,
                             .why = why};
+
     if (text.len == 0)
         return why_set(why, ERR_BAD_JSON, "the body is empty");
     if (!utf8_is_valid(text))
         return why_set(why, ERR_BAD_JSON, "the body is not valid UTF-8");
+
     struct jvalue *value = arena_zero(arena, sizeof(*value));
     enum err err = parse_value(&parser, 0, value);
     if (err == OK) {
@@ -446,6 +496,7 @@ enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *aren
         if (parser.at < parser.end)
             err = fault(&parser, parser.at, "unexpected text after the value");
     }
+
     free(parser.keys);
     if (err == OK)
         *ret = value;
@@ -464,6 +515,7 @@ const struct jvalue *jvalue_find(const struct jvalue *object, const char *key)
 /* Returns the index after the closing quote of the string that begins at i. */
 static size_t string_end(struct bytes raw, size_t i)
 {
+    /* A backslash hides the next character, which may be a quote. */
     for (i++; i < raw.len && raw.data[i] != '"'; i++)
         i += raw.data[i] == '\\';
     return i < raw.len ? i + 1 : raw.len;
@@ -479,6 +531,7 @@ struct bytes jvalue_compact(struct bytes raw, struct arena *arena)
     uint8_t *to = arena_alloc(arena, raw.len), *first = to;
     size_t i = 0;
     while (i < raw.len) {
+        /* White space inside a string stays. */
         if (raw.data[i] == '"') {
             size_t end = string_end(raw, i);
             memcpy(to, raw.data + i, end - i);
@@ -493,6 +546,7 @@ struct bytes jvalue_compact(struct bytes raw, struct arena *arena)
     return bytes_of(first, (size_t)(to - first));
 }
 
+/* Begins a new line that is indented for `depth`, unless buf is too large already. */
 static void put_line(struct buf *buf, size_t depth)
 {
     if (buf->len >= JVALUE_PRETTY_MAX_BYTES)
@@ -514,6 +568,8 @@ void jvalue_append_pretty(struct buf *buf, struct bytes raw)
             i = end - 1;
         } else if (c == '{' || c == '[') {
             buf_put_u8(buf, c);
+
+            /* An empty container stays on one line. */
             size_t next = i + 1;
             while (next < raw.len && is_space(raw.data[next]))
                 next++;
@@ -534,5 +590,6 @@ void jvalue_append_pretty(struct buf *buf, struct bytes raw)
                 buf_put_u8(buf, ' ');
         }
     }
+
     buf_put_u8(buf, '\n');
 }

@@ -25,13 +25,13 @@ enum jvalue_kind { JVALUE_NULL, JVALUE_FALSE, JVALUE_TRUE, JVALUE_NUMBER, JVALUE
 
 struct jvalue {
     enum jvalue_kind kind;
-    bool is_integer;     /* NUMBER: an int64 without fraction or exponent */
-    int64_t integer;     /* valid if is_integer */
-    struct bytes key;    /* decoded key, if this is a member of an object */
-    struct bytes string; /* STRING: decoded value */
-    struct bytes raw;    /* source text of the value, borrowed */
-    uint32_t count;      /* ARRAY, OBJECT: number of children, also if they are too deep to get nodes */
-    struct jvalue *first, *next;
+    bool is_integer;             /* NUMBER: an int64 without fraction or exponent */
+    int64_t integer;             /* valid if is_integer */
+    struct bytes key;            /* decoded key, if this is a member of an object */
+    struct bytes string;         /* STRING: decoded value */
+    struct bytes raw;            /* source text of the value, borrowed */
+    uint32_t count;              /* ARRAY, OBJECT: number of children, also if they are too deep to get nodes */
+    struct jvalue *first, *next; /* its first child, and the next child of its parent; NULL: none */
 };
 
 /* Parses text, which must be a single value. Nodes are allocated in arena. Strings are in arena or borrowed from

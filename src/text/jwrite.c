@@ -8,11 +8,13 @@
 
 static const char hex_digits[] = "0123456789abcdef";
 
+/* Returns whether the byte can stand in a JSON string without an escape. */
 static bool is_plain(uint8_t c)
 {
     return c >= 0x20 && c != '"' && c != '\\' && c != 0x7f;
 }
 
+/* Appends the escape for a byte: a backslash and a letter if JSON has one for it, and otherwise \u00XX. */
 static void put_escape(struct buf *buf, uint8_t c)
 {
     static const char from[] = "\"\\\b\f\n\r\t", into[] = "\"\\bfnrt";
@@ -23,6 +25,7 @@ static void put_escape(struct buf *buf, uint8_t c)
         to[1] = (uint8_t)into[found - from];
         return;
     }
+
     uint8_t *to = buf_extend(buf, 6);
     memcpy(to, "\\u00", 4);
     to[4] = (uint8_t)hex_digits[c >> 4];
@@ -31,8 +34,8 @@ static void put_escape(struct buf *buf, uint8_t c)
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns whether word may have a byte that needs an escape. (The same bit trick as in jvalue.c.
- * The caller checks again byte by byte, so false positives are harmless.) */
+/* Returns whether one of the eight bytes of word may need an escape. has_special in jvalue.c explains the method. The
+ * caller checks again byte by byte, so false positives are harmless. */
 static bool has_special(uint64_t word)
 {
     uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
@@ -45,6 +48,7 @@ static bool has_special(uint64_t word)
 /* Returns the number of leading bytes that need no escape. */
 static size_t plain_len(struct bytes text)
 {
+    /* Test eight bytes at a time, and then find the exact position byte by byte. */
     size_t i = 0;
     uint64_t word;
     while (text.len - i >= sizeof(word)) {
@@ -53,6 +57,7 @@ static size_t plain_len(struct bytes text)
             break;
         i += sizeof(word);
     }
+
     while (i < text.len && is_plain(text.data[i]))
         i++;
     return i;
@@ -62,6 +67,8 @@ void jwrite_string(struct buf *buf, struct bytes text)
 {
     buf_reserve(buf, text.len + 2);
     buf->data[buf->len++] = '"';
+
+    /* Copy each run of plain bytes at once, and escape the byte that ends it. */
     for (;;) {
         size_t plain = plain_len(text);
         buf_append(buf, text.data, plain);
@@ -70,6 +77,7 @@ void jwrite_string(struct buf *buf, struct bytes text)
         put_escape(buf, text.data[plain]);
         text = bytes_of(text.data + plain + 1, text.len - plain - 1);
     }
+
     buf_put_u8(buf, '"');
 }
 
@@ -81,6 +89,7 @@ static const char pairs[] = "00010203040506070809101112131415161718192021222324"
 
 const char *digits_of(uint64_t value, char buffer[DIGITS_SIZE])
 {
+    /* Write from the end of the buffer, the lowest digits first. */
     char *at = buffer + DIGITS_SIZE - 1;
     *at = '\0';
     while (value >= 100) {
@@ -88,6 +97,7 @@ const char *digits_of(uint64_t value, char buffer[DIGITS_SIZE])
         memcpy(at, pairs + value % 100 * 2, 2);
         value /= 100;
     }
+
     if (value >= 10) {
         at -= 2;
         memcpy(at, pairs + value * 2, 2);
@@ -125,6 +135,7 @@ void jwrite_key(struct buf *buf, const char *name)
 {
     size_t len = strlen(name);
     jwrite_comma(buf);
+
     uint8_t *to = buf_extend(buf, len + 3);
     to[0] = '"';
     memcpy(to + 1, name, len);

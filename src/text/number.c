@@ -6,11 +6,13 @@ bool number_parse(struct bytes text, uint64_t max, uint64_t *ret)
 {
     if (text.len == 0 || text.len > 20 || (text.len > 1 && text.data[0] == '0'))
         return false;
+
     uint64_t value = 0;
     for (size_t i = 0; i < text.len; i++)
         if (text.data[i] < '0' || text.data[i] > '9' || __builtin_mul_overflow(value, 10, &value) ||
             __builtin_add_overflow(value, (uint64_t)(text.data[i] - '0'), &value))
             return false;
+
     if (value > max)
         return false;
     *ret = value;
@@ -22,6 +24,7 @@ bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uin
     size_t at = 0;
     while (at < text.len && text.data[at] != '-')
         at++;
+
     return at < text.len && number_parse(bytes_of(text.data, at), max, ret_first) &&
            number_parse(bytes_of(text.data + at + 1, text.len - at - 1), max, ret_second);
 }

@@ -10,16 +10,19 @@
  * in microseconds is above LAST_MS for any time since 1978. */
 #define FIRST_MS 100000000000ull
 
+/* Parses exactly `count` digits at the offset `at`. Returns false if the text does not have them. */
 static bool digits(struct bytes text, size_t at, size_t count, uint32_t *ret)
 {
     if (text.len < at + count)
         return false;
+
     uint32_t value = 0;
     for (size_t i = at; i < at + count; i++) {
         if (text.data[i] < '0' || text.data[i] > '9')
             return false;
         value = value * 10 + (uint32_t)(text.data[i] - '0');
     }
+
     *ret = value;
     return true;
 }
@@ -39,18 +42,23 @@ static uint32_t days_in_month(uint32_t year, uint32_t month)
  * algorithms"). */
 static int64_t days_of(uint32_t year, uint32_t month, uint32_t day)
 {
+    /* Count years from March, so that a leap day is the last day of its year. An era is 400 years, or 146097 days. */
     int64_t y = (int64_t)year - (month <= 2);
     int64_t era = y / 400, year_of_era = y - era * 400;
     int64_t day_of_year = (153 * ((int64_t)month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
+
+    /* 1970-01-01 is day 719468 since 0000-03-01. */
     return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719468;
 }
 
-/* Reads an optional fraction of a second at *at. Digits after the third are ignored. */
+/* Reads an optional fraction of a second at *at, and moves *at past it. Digits after the third are ignored. Returns
+ * false if a point has no digit after it. */
 static bool fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
 {
     *ret_ms = 0;
     if (*at >= text.len || text.data[*at] != '.')
         return true;
+
     uint32_t scale = 100;
     size_t first = ++*at;
     for (; *at < text.len && text.data[*at] >= '0' && text.data[*at] <= '9'; ++*at) {
@@ -68,19 +76,23 @@ static bool offset(struct bytes text, size_t at, int64_t *ret_ms)
         *ret_ms = 0;
         return true;
     }
+
     uint32_t hours, minutes;
     if (at + 6 != text.len || text.data[at + 3] != ':' || !digits(text, at + 1, 2, &hours) ||
         !digits(text, at + 4, 2, &minutes) || hours > 23 || minutes > 59)
         return false;
+
     int64_t ms = ((int64_t)hours * 60 + minutes) * 60000;
     if (text.data[at] == '-')
         ms = -ms;
     else if (text.data[at] != '+' && text.data[at] != ' ')
         return false;
+
     *ret_ms = ms;
     return true;
 }
 
+/* Parses a time like "2026-01-01T00:00:00.5Z". All fields up to the seconds have fixed positions. */
 static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
 {
     uint32_t year, month, day, hour, minute, second, ms;
@@ -88,16 +100,21 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
     if (!digits(text, 0, 4, &year) || !digits(text, 5, 2, &month) || !digits(text, 8, 2, &day) ||
         !digits(text, 11, 2, &hour) || !digits(text, 14, 2, &minute) || !digits(text, 17, 2, &second))
         return false;
+
     uint8_t between = text.data[10] | 0x20;
     if (text.data[4] != '-' || text.data[7] != '-' || (between != 't' && between != ' ') || text.data[13] != ':' ||
         text.data[16] != ':')
         return false;
+
+    /* Second 60 is a leap second. */
     if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month) || hour > 23 || minute > 59 ||
         second > 60)
         return false;
+
     size_t at = 19;
     if (!fraction(text, &at, &ms) || at >= text.len || !offset(text, at, &offset_ms))
         return false;
+
     int64_t value =
         ((days_of(year, month, day) * 24 + hour) * 60 + minute) * 60000 + (int64_t)second * 1000 + ms - offset_ms;
     if (value < 0 || (uint64_t)value > LAST_MS)
@@ -130,6 +147,7 @@ static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
         const char *name;
         uint64_t ms;
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
+
     uint64_t whole;
     uint32_t thousandths;
     size_t at = 0;
@@ -137,6 +155,7 @@ static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
         at > sizeof(".123") - 1)
         return false;
     *text = bytes_of(text->data + at, text->len - at);
+
     struct bytes name = take_run(text, false);
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
         if (!bytes_is_equal(name, bytes_of_string(units[i].name)) || units[i].ms >= *unit_ms)
@@ -153,11 +172,13 @@ bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
     uint64_t sum_ms = 0, unit_ms = UINT64_MAX, term_ms;
     if (text.len == 0)
         return false;
+
     while (text.len > 0) {
         if (!take_term(&text, &unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
             return false;
         sum_ms += term_ms;
     }
+
     *ret_ms = sum_ms;
     return true;
 }
@@ -171,9 +192,12 @@ bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)
         *ret_ms = now_ms - ago_ms;
         return true;
     }
+
     uint64_t value;
     if (!number_parse(text, LAST_MS, &value))
         return parse_rfc3339(text, ret_ms);
+
+    /* Apart from 0, a small number is probably in seconds by mistake. */
     if (value != 0 && value < FIRST_MS)
         return false;
     *ret_ms = value;

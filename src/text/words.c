@@ -27,8 +27,11 @@ size_t words_distance(struct bytes a, struct bytes b)
 {
     size_t row[WORDS_MAX_BYTES + 1]; /* one row of the matrix */
     assert(b.len <= WORDS_MAX_BYTES);
+
+    /* row[j] is the distance between the bytes of `a` so far and the first j bytes of b. */
     for (size_t j = 0; j <= b.len; j++)
         row[j] = j;
+
     for (size_t i = 0; i < a.len; i++) {
         size_t diagonal = row[0];
         row[0] = i + 1;
@@ -48,9 +51,12 @@ size_t words_distance(struct bytes a, struct bytes b)
 struct bytes words_nearest(const char *words, struct bytes wrong)
 {
     struct bytes ret = BYTES_NONE;
+
+    /* Accept at most two edits, or a third of the length for a long name. */
     size_t best = wrong.len / 3 < 2 ? 2 : wrong.len / 3;
     if (wrong.len > WORDS_MAX_BYTES)
         return ret;
+
     while (*words != '\0') {
         struct bytes word = next_word(&words);
         size_t distance = words_distance(wrong, word);
