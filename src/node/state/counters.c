@@ -30,10 +30,13 @@ void stats_appends(struct node *node, const struct msg_result *result)
 
 void stats_deletes(struct node *node, const struct msg_result *result)
 {
+    /* An edit also has a record in the delete log, but does not count as a delete. */
     const struct msg_delete_result *deleted = &result->deleted;
-    if (deleted->logged && result->kind != COMMAND_EDIT) {
-        STAT_ADD(node, deletes_total, 1);
-        STAT_ADD(node, range_deletes_total, deleted->deleted_count + deleted->already_deleted > 1);
-        STAT_ADD(node, deleted_messages_total, deleted->deleted_count);
-    }
+    if (!deleted->logged || result->kind == COMMAND_EDIT)
+        return;
+
+    bool is_range = deleted->deleted_count + deleted->already_deleted > 1;
+    STAT_ADD(node, deletes_total, 1);
+    STAT_ADD(node, range_deletes_total, is_range);
+    STAT_ADD(node, deleted_messages_total, deleted->deleted_count);
 }

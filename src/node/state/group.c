@@ -121,13 +121,16 @@ void group_set_voters(struct group *group, const struct raft_config *config)
 {
     bool is_only_voter =
         config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
+    bool has_learners = config->learners_count > 0 || config->learners_next_count > 0;
 
     if (!is_only_voter)
         group->reliance = RELIANCE_SHARED;
-    else if (config->learners_count == 0 && config->learners_next_count == 0)
+    else if (!has_learners)
         group->reliance = RELIANCE_ALONE;
-    else /* with learners: if this node had the only copy, it still has, until reconfigure.c sees a learner catch up */
-        group->reliance = group_has_only_copy(group) ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
+    else if (group_has_only_copy(group)) /* that stays so until reconfigure.c sees a learner catch up */
+        group->reliance = RELIANCE_ONLY_COPY;
+    else
+        group->reliance = RELIANCE_ONLY_VOTER;
 }
 
 const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id)

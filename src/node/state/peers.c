@@ -16,8 +16,11 @@ struct peer *node_find_peer(const struct node *node, node_id id)
 
 bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_ms)
 {
-    return peer->member.id == node->options.id ||
-           (!peer->lost && peer->contact_ms != 0 && now_ms - peer->contact_ms < NODE_PEER_SILENT_MS);
+    if (peer->member.id == node->options.id)
+        return true;
+    if (peer->lost || peer->contact_ms == 0)
+        return false;
+    return now_ms - peer->contact_ms < NODE_PEER_SILENT_MS;
 }
 
 bool node_peer_is_up(const struct node *node, node_id id)
@@ -49,15 +52,18 @@ uint32_t peers_count_wanted_copies(const struct node *node)
 void peers_heard(struct node *node, node_id id)
 {
     struct peer *peer = node_find_peer(node, id);
+    if (peer == NULL)
+        return;
 
     /* Many packets can arrive in one turn. Only the first needs to take the lock. */
-    if (peer == NULL || (!peer->lost && peer->contact_ms == node->now_ms))
+    if (!peer->lost && peer->contact_ms == node->now_ms)
         return;
 
     mutex_lock(&node->view_lock);
-    peer->lost = false;
-    if (peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS)
+    bool was_down = peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS;
+    if (was_down)
         peer->up_ms = node->now_ms;
+    peer->lost = false;
     peer->contact_ms = node->now_ms;
     mutex_unlock(&node->view_lock);
 }
@@ -106,25 +112,32 @@ void peers_refused(struct node *node, struct peer *peer, const char *text)
     mutex_unlock(&node->view_lock);
 }
 
+/* Returns whether `id` is a node other than this one, and is up. id may be 0. */
+static bool can_ask(const struct node *node, node_id id)
+{
+    return id != 0 && id != node->options.id && node_peer_is_up(node, id);
+}
+
 node_id group_route(const struct group *group)
 {
     const struct node *node = group->node;
-    node_id self = node->options.id;
+    node_id other_leader = group->leader == node->options.id ? 0 : group->leader;
     if (atomic_load(&group->holds))
-        return group->leader == self ? 0 : group->leader;
+        return other_leader;
 
     /* A node without a replica relies on the announcements of the leaders. */
-    if (group->reported_leader != 0 && group->reported_leader != self && node_peer_is_up(node, group->reported_leader))
+    if (can_ask(node, group->reported_leader))
         return group->reported_leader;
+
     /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the
      * announcement of the leaders (members/announce.c) arrives. */
-    if (group->leader != 0 && group->leader != self && node_peer_is_up(node, group->leader))
+    if (can_ask(node, group->leader))
         return group->leader;
 
     /* No leader is known to be up. Ask a node that should hold the slot. */
     for (uint8_t i = 0; i < group->place.count; i++)
-        if (group->place.ids[i] != self && node_peer_is_up(node, group->place.ids[i]))
+        if (can_ask(node, group->place.ids[i]))
             return group->place.ids[i];
 
-    return group->leader == self ? 0 : group->leader;
+    return other_leader;
 }

@@ -24,13 +24,13 @@ static const struct {
 /* Returns whether the replica's state is in `set`, which is made with BIT. */
 static bool is_in(const struct group *group, unsigned set)
 {
-    return (1u << group->state & set) != 0;
+    return ((1u << group->state) & set) != 0;
 }
 
 void replica_enter(struct group *group, enum replica_state next)
 {
     assert(next < REPLICA_STATES);
-    assert(states[group->state].next & 1u << next);
+    assert(states[group->state].next & (1u << next));
     group->state = next;
     group_touch(group);
 }
