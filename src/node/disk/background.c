@@ -144,8 +144,9 @@ void background_submit(struct node *node, struct node_background_job *job)
 
     /* A read job goes to the lowest free read lane. If all are busy, it stays in the queue. */
     uint8_t lane = MIN(job->lane, (uint8_t)NODE_BACKGROUND_READ);
-    while (lane >= NODE_BACKGROUND_READ && lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
-        lane++;
+    if (lane == NODE_BACKGROUND_READ)
+        while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
+            lane++;
     background_next(node, lane);
 }
 

@@ -176,8 +176,10 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
     apply->entries[apply->entries_count++] = entry;
 
     /* An entry of kind 0 is not in memory: the disk thread must read it from the log. */
-    apply->reads_log |= entry.kind == 0;
-    apply->bytes += entry.kind == 0 ? 0 : tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
+    if (entry.kind == 0)
+        apply->reads_log = true;
+    else
+        apply->bytes += tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
     run->count++;
 }
 
@@ -305,12 +307,16 @@ void disk_move_log(struct node *node, slot_id slot)
 
 void disk_renew_log(struct node *node)
 {
-    disk_filling(node)->wants_sync = disk_filling(node)->renews_log = true;
+    struct disk_write *write = disk_filling(node);
+    write->renews_log = true;
+    write->wants_sync = true;
 }
 
 void disk_continue_renewal(struct node *node)
 {
-    disk_filling(node)->wants_sync = disk_filling(node)->continues_renewal = true;
+    struct disk_write *write = disk_filling(node);
+    write->continues_renewal = true;
+    write->wants_sync = true;
 }
 
 void disk_want_upkeep(struct node *node)
@@ -342,7 +348,11 @@ static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id sl
 {
     for (uint32_t r = 0; r < from->runs_count; r++) {
         struct disk_run *old = &from->runs[r];
-        uint32_t first = old->first + (is_waiting ? old->count : 0), count = is_waiting ? old->waiting : old->count;
+        uint32_t first = old->first, count = old->count;
+        if (is_waiting) { /* these entries follow the applied ones */
+            first += old->count;
+            count = old->waiting;
+        }
         if (old->slot != slot || count == 0)
             continue;
 
@@ -394,20 +404,29 @@ bool disk_uses_msg(const struct node *node)
 static bool disk_write_is_due(const struct node *node)
 {
     const struct disk_write *write = &node->disk->filling->write;
-    return write->since_ms != 0 && (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS ||
-                                    atomic_load_explicit(&node->draining, memory_order_relaxed));
+    if (write->since_ms == 0) /* there is nothing to write */
+        return false;
+    if (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS)
+        return true;
+    return atomic_load_explicit(&node->draining, memory_order_relaxed);
 }
 
-/* Returns the first task that may run (is_held is not set) and has no earlier task of the same slot before it, or
- * NULL. */
+/* Returns whether `task`, which must be in the list, is the first one of its slot there. */
+static bool is_first_of_slot(const struct list *tasks, const struct disk_task *task)
+{
+    const struct list *item = tasks->next;
+    while (CONTAINER_OF(item, struct disk_task, link)->slot != task->slot)
+        item = item->next;
+    return item == &task->link;
+}
+
+/* Returns the first task that may run, or NULL. The tasks of a slot run in order, so a task that is held also blocks
+ * the later ones of its slot. */
 static struct disk_task *find_free_task(const struct list *tasks)
 {
     for (struct list *item = tasks->next; item != tasks; item = item->next) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
-        const struct list *first = tasks->next;
-        while (!task->is_held && CONTAINER_OF(first, struct disk_task, link)->slot != task->slot)
-            first = first->next;
-        if (!task->is_held && first == item)
+        if (!task->is_held && is_first_of_slot(tasks, task))
             return task;
     }
     return NULL;
@@ -492,25 +511,30 @@ static enum raft_may_lead may_lead_now(const struct node *node)
     return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
 
-/* A group whose only member is this node has no other leader to choose, so it may always lead. */
+static void report_to_core(struct group *group, enum raft_may_lead may_lead, uint32_t free_mb)
+{
+    raft_may_lead(group->raft, may_lead, free_mb);
+    group->may_lead = may_lead;
+    group->free_mb = free_mb;
+}
+
 void disk_report(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        enum raft_may_lead may_lead = group_is_alone(group) ? RAFT_LEAD_YES : may_lead_now(node);
-        uint32_t free_mb = group_is_alone(group) ? UINT32_MAX : space_free_mb(node);
-
-        /* While this node is the only member, the values stay the same, so they are reported once. */
-        if (group_is_alone(group) && may_lead == group->may_lead && free_mb == group->free_mb)
+        if (!group_is_alone(group)) {
+            report_to_core(group, may_lead_now(node), space_free_mb(node));
+            group_dirty(group);
             continue;
+        }
 
-        raft_may_lead(group->raft, may_lead, free_mb);
-        group->may_lead = may_lead;
-        group->free_mb = free_mb;
-
-        if (group_is_alone(group))
+        /* A group whose only member is this node has no other leader to choose, so it may always lead. That needs to
+         * be reported only once. */
+        if (group->may_lead != RAFT_LEAD_YES || group->free_mb != UINT32_MAX) {
+            report_to_core(group, RAFT_LEAD_YES, UINT32_MAX);
             group_touch(group);
-        group_dirty(group);
+            group_dirty(group);
+        }
     }
 }
 
@@ -518,7 +542,7 @@ void disk_overslept(struct node *node, uint64_t ms)
 {
     uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
 
-    /* The job cannot begin later than now. */
+    /* Move the beginning of the job forward by the pause, but not past now. */
     node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
@@ -541,9 +565,12 @@ static void begin_race(struct node *node)
     struct disk *disk = node->disk;
     for (uint32_t i = 1; i <= node->groups_count && disk->race.index == 0; i++) {
         const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
-        const struct disk_apply *parked = disk_parked(group);
-        if (disk_is_parked(group) && (group->role == RAFT_LEADER || disk->is_outrun))
-            disk->race = (struct race){.slot = group->slot, .index = parked->entries[parked->entries_count - 1].index};
+        bool may_race = group->role == RAFT_LEADER || disk->is_outrun;
+        if (may_race && disk_is_parked(group)) {
+            const struct disk_apply *parked = disk_parked(group);
+            raft_index last_parked = parked->entries[parked->entries_count - 1].index;
+            disk->race = (struct race){.slot = group->slot, .index = last_parked};
+        }
     }
 }
 
@@ -551,9 +578,9 @@ static void begin_race(struct node *node)
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
-
-    /* The count begins again if the previous loss is long ago. */
-    disk->races_lost = node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS ? 1 : disk->races_lost + 1;
+    if (node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS) /* the earlier losses are too long ago to count */
+        disk->races_lost = 0;
+    disk->races_lost++;
     disk->race_lost_ms = node->now_ms;
 
     /* While is_slow is set, the node already avoids leading, and disk_watch controls the alarm. */
@@ -638,9 +665,9 @@ void disk_watch(struct node *node)
      * is slow on all replicas at once, and then no node would lead. */
     struct background_reads reads = background_tick_reads(node);
 
-    bool is_write = age_ms > NODE_DISK_SLOW_MS;
+    bool write_hangs = age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead before = may_lead_now(node);
-    node->disk->is_hanging = is_write || reads.hung_ms > NODE_READ_HUNG_MS;
+    node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;
 
     /* The disk counts as slow from the moment it hangs until NODE_DISK_CALM_MS afterwards. */
     if (node->disk->is_hanging) {
@@ -648,10 +675,10 @@ void disk_watch(struct node *node)
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
-                     is_write ? age_ms : reads.hung_ms);
+                     write_hangs ? age_ms : reads.hung_ms);
             alarm_raise(node, NODE_ALARM_SLOW_DISK,
                         "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
-                        is_write ? "a write" : "a read", is_write ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
+                        write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
         }
     } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
         node->disk->is_slow = false;

@@ -54,15 +54,20 @@ uint64_t rate_of_copies(const struct node *node)
 void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64_t rate)
 {
     uint64_t now_us = node_now_us(node);
+    if (pace->due_us == 0) /* the first read */
+        pace->due_us = now_us;
+    else if (pace->due_us + BURST_US < now_us) /* the job has fallen further behind than it may make up for */
+        pace->due_us = now_us - BURST_US;
 
-    /* The bytes are charged from the previous due time, but from no earlier than BURST_US ago. */
-    uint64_t from_us = pace->due_us == 0 ? now_us : MAX(pace->due_us + BURST_US, now_us) - BURST_US;
-    pace->due_us = from_us + bytes * 1000000 / rate;
+    pace->due_us += bytes * 1000000 / rate;
 }
 
 bool pace_wait(const struct node *node, const struct pace *pace)
 {
     uint64_t now_us = node_now_us(node);
-    return now_us < pace->due_us &&
-           node->world.pause_us(node->world.arg, MIN(pace->due_us - now_us, NODE_CHECK_PAUSE_US));
+    if (now_us >= pace->due_us)
+        return false;
+
+    /* A simulation cannot sleep. pause_us then returns false, and reading continues. */
+    return node->world.pause_us(node->world.arg, MIN(pace->due_us - now_us, NODE_CHECK_PAUSE_US));
 }

@@ -182,7 +182,8 @@ static void job_done(struct node_background_job *job)
     if (!list_is_empty(&prefetch->jobs))
         return;
     bool runs_once = prefetch->read != NULL || prefetch->withholds;
-    if (prefetch->why.err != OK || runs_once || ++prefetch->rounds == NODE_PREFETCH_ROUNDS)
+    prefetch->rounds++;
+    if (prefetch->why.err != OK || runs_once || prefetch->rounds == NODE_PREFETCH_ROUNDS)
         prefetch_end(prefetch);
     else
         list_append(&prefetch->group->node->reads->due, &prefetch->due);
@@ -260,8 +261,8 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     struct msg_missing missing = {0};
 
     /* While the disk thread uses the state machine, the lookups must wait for reads_turn. */
-    bool is_due = disk_uses_msg(group->node);
-    *ret_err = is_due ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
+    bool is_postponed = disk_uses_msg(group->node);
+    *ret_err = is_postponed ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
     if (*ret_err != ERR_WOULD_WAIT) {
         free(missing.messages);
         return NULL;
@@ -270,7 +271,7 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     struct prefetch *prefetch = prefetch_new(group, 0, command);
     prefetch->is_held = true;
     prefetch->missing = missing;
-    if (is_due)
+    if (is_postponed)
         list_append(&group->node->reads->due, &prefetch->due);
     else
         prefetch_read(prefetch);
@@ -413,7 +414,8 @@ bool reads_are_idle(const struct node *node)
 
 void reads_new(struct node *node)
 {
-    struct prefetcher *reads = node->reads = alloc_zero(sizeof(*reads));
+    struct prefetcher *reads = alloc_zero(sizeof(*reads));
+    node->reads = reads;
     reads->prefetches = alloc_array(node->groups_count, sizeof(*reads->prefetches));
     for (uint32_t i = 0; i < node->groups_count; i++)
         list_init(&reads->prefetches[i]);

@@ -24,6 +24,8 @@
 
 enum {
     RESERVE_MAX_BYTES = 1 << 20,
+    RESERVE_DIVISOR = 8,    /* the reserve is the free space divided by this number, up to RESERVE_MAX_BYTES */
+    BALLAST_LOG_MS = 60000, /* interval of the log line about a ballast that cannot be removed */
     /* The share is the free space divided by this number. It is small because each entry is also written to the
      * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
     SHARES = 32,
@@ -220,7 +222,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
 /* Appends a node and its free space to a comma-separated list. */
 static void list_node(struct buf *out, node_id id, uint32_t free_mb)
 {
-    buf_printf(out, "%snode %u has %u MiB", out->len > 0 ? ", " : "", (unsigned)id, free_mb);
+    buf_printf(out, "%snode %" PRIu64 " has %u MiB", out->len > 0 ? ", " : "", id, free_mb);
 }
 
 void space_explain(const struct group *group, struct why *why)
@@ -327,7 +329,7 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
     if (!space->uses_reserve) {
         space->uses_reserve = true;
         space->reserve_start = measured->written_bytes;
-        space->reserve_bytes = MIN(measured->free_bytes / 8, (uint64_t)RESERVE_MAX_BYTES);
+        space->reserve_bytes = MIN(measured->free_bytes / RESERVE_DIVISOR, (uint64_t)RESERVE_MAX_BYTES);
     }
 
     uint64_t used_bytes = measured->written_bytes - space->reserve_start;
@@ -344,7 +346,8 @@ static void release_ballast(struct node *node)
     if (node->world.set_ballast(node->world.arg, 0, &why) == OK)
         node->space->ballast = BALLAST_RELEASED;
     else
-        log_every(60000, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
+        log_every(BALLAST_LOG_MS, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s",
+                  LOG_QUOTED(why.text));
 }
 
 static void create_ballast(struct node *node)
