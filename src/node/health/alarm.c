@@ -65,22 +65,28 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
-/* Raises the alarm. With `counts` it acts as alarm_raise, and otherwise as alarm_hold. */
-static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
+/* Raises the alarm. With is_event it acts as alarm_raise, and otherwise as alarm_hold. */
+static void raise_with(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format, va_list args)
 {
     uint64_t now_ms = node_time_ms(node);
     struct node_alarm *alarm = &node->alarms->list[kind];
-
     mutex_lock(&node->alarms->lock);
-    if (alarm->count == 0)
+
+    bool is_new = alarm->count == 0;
+    if (is_new)
         alarm->since_ms = now_ms;
-    alarm->count += counts || alarm->count == 0;
+    if (is_new || is_event)
+        alarm->count++;
     alarm->last_ms = now_ms;
     alarm->active = true;
     set_detail(alarm, format, args);
 
-    node->alarms->is_saved[kind] |= counts && kinds[kind].is_kept;
-    node->alarms->has_changed |= node->alarms->is_saved[kind];
+    /* Once an alarm is saved, each change of it must be saved too. */
+    if (is_event && kinds[kind].is_kept)
+        node->alarms->is_saved[kind] = true;
+    if (node->alarms->is_saved[kind])
+        node->alarms->has_changed = true;
+
     mutex_unlock(&node->alarms->lock);
 }
 
@@ -240,12 +246,12 @@ void alarm_save(struct node *node)
 static bool recall_line(struct node *node, const char *line)
 {
     char slug[32];
-    unsigned long long since_ms, last_ms, count;
-    int used = 0;
-    if (sscanf(line, "%31s %llu %llu %llu %n", slug, &since_ms, &last_ms, &count, &used) != 4 || used == 0 ||
-        count == 0) {
+    uint64_t since_ms, last_ms, count;
+    int detail_at = 0;
+    int fields =
+        sscanf(line, "%31s %" SCNu64 " %" SCNu64 " %" SCNu64 " %n", slug, &since_ms, &last_ms, &count, &detail_at);
+    if (fields != 4 || detail_at == 0 || count == 0)
         return false;
-    }
 
     /* Only the kinds that are kept can have been saved. */
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
@@ -255,7 +261,7 @@ static bool recall_line(struct node *node, const char *line)
             alarm->last_ms = last_ms;
             alarm->count = count;
             node->alarms->is_saved[kind] = true;
-            (void)snprintf(alarm->detail, sizeof(alarm->detail), "%s", line + used);
+            (void)snprintf(alarm->detail, sizeof(alarm->detail), "%s", line + detail_at);
             return true;
         }
     }

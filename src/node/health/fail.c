@@ -39,18 +39,18 @@ static void node_mute(struct node_world *world)
 
 void node_fail(struct node *node, enum err err, const char *text)
 {
-    if (!node->is_failed) {
-        node->is_failed = true;
-        node_mute(&node->world);
+    if (node->is_failed)
+        return;
+    node->is_failed = true;
+    node_mute(&node->world);
 
-        /* Save the alarm now, because the disk thread will get no further job. */
-        if (err == ERR_CORRUPT || err == ERR_REOPEN) {
-            alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
-            alarm_save(node);
-        }
-
-        node->world.fatal(node->world.arg, err, text);
+    /* Save the alarm now, because the disk thread will get no further job. */
+    if (err == ERR_CORRUPT || err == ERR_REOPEN) {
+        alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
+        alarm_save(node);
     }
+
+    node->world.fatal(node->world.arg, err, text);
 }
 
 void damage_found(struct node *node, slot_id slot)
