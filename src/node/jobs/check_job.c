@@ -83,15 +83,17 @@ static void checker_call(struct node *node, struct slot_checker *checker)
 static void checker_report(struct node *node, const struct check_job *job, struct slot_checker *checker)
 {
     struct node_job_item whole = {.slot = checker->call.slot, .result = "ok"};
-    const struct node_admin *admin = checker->call.admin;
     if (checker->call.err != OK) {
         whole.result = "unchecked";
         (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(checker->call.err));
+        jobs_add_item(node->job_table, job->id, &whole);
+        return;
     }
 
     /* The slot gets the worst result of its members. */
+    const struct node_admin *admin = checker->call.admin;
     uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
-    for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++)
+    for (uint32_t i = 0; i < admin->items_count; i++)
         counts[admin->items[i].checked]++;
     if (counts[NODE_DIVERGED] > 0)
         whole.result = "diverged";
@@ -99,7 +101,7 @@ static void checker_report(struct node *node, const struct check_job *job, struc
         whole.result = "unchecked";
     jobs_add_item(node->job_table, job->id, &whole);
 
-    for (uint32_t i = 0; checker->call.err == OK && i < admin->items_count; i++) {
+    for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *from = &admin->items[i];
         struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
         (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
@@ -128,7 +130,8 @@ static void checker_ended(struct node *node, struct check_job *job, struct slot_
     checker_report(node, job, checker);
     free(checker->call.admin);
     checker->is_used = false;
-    jobs_report(node->job_table, job->id, ++job->ended);
+    job->ended++;
+    jobs_report(node->job_table, job->id, job->ended);
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
@@ -149,7 +152,8 @@ static bool take_slot(struct node *node, struct check_job *job, struct slot_chec
 
         /* A periodic job skips the slots that are not due. They count as done for its progress. */
         if (job->is_own && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
-            jobs_report(node->job_table, job->id, ++job->ended);
+            job->ended++;
+            jobs_report(node->job_table, job->id, job->ended);
             continue;
         }
 
@@ -163,25 +167,41 @@ static bool take_slot(struct node *node, struct check_job *job, struct slot_chec
     return false;
 }
 
-/* Collects results, and starts new calls and retries. Returns false when no slot is left and no call is pending. */
+/* Collects the checker's result if it has one, and starts its next call if one is due. */
+static void continue_checker(struct node *node, struct check_job *job, struct slot_checker *checker, bool is_cancelled)
+{
+    if (checker->is_waiting)
+        return;
+
+    bool has_result = checker->is_used && checker->retry_ms == 0;
+    if (has_result)
+        checker_ended(node, job, checker);
+
+    if (is_cancelled) {
+        checker->is_used = false;
+        return;
+    }
+
+    /* A checker that still has its slot waits for a retry. */
+    if (checker->is_used) {
+        if (checker->retry_ms <= node->now_ms) {
+            checker->retry_ms = 0;
+            checker_call(node, checker);
+        }
+        return;
+    }
+
+    if (take_slot(node, job, checker))
+        checker_call(node, checker);
+}
+
+/* Continues all checkers. Returns false when no slot is left and no call is pending. */
 static bool continue_job(struct node *node, struct check_job *job, bool is_cancelled)
 {
     bool is_busy = false;
     for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
-        struct slot_checker *checker = &job->checkers[i];
-        if (checker->is_used && !checker->is_waiting && checker->retry_ms == 0)
-            checker_ended(node, job, checker);
-        if (checker->is_used && !checker->is_waiting && is_cancelled)
-            checker->is_used = false;
-
-        bool is_new = !checker->is_used && !is_cancelled && take_slot(node, job, checker);
-        bool is_due = checker->is_used && checker->retry_ms != 0 && checker->retry_ms <= node->now_ms;
-        if (is_new || is_due) {
-            checker->retry_ms = 0;
-            checker_call(node, checker);
-        }
-
-        is_busy |= checker->is_used;
+        continue_checker(node, job, &job->checkers[i], is_cancelled);
+        is_busy |= job->checkers[i].is_used;
     }
     return is_busy;
 }
@@ -200,12 +220,13 @@ static void start_queued(struct node *node)
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
         return;
 
-    struct check_job *job = checks->job = alloc_zero(sizeof(*job));
+    struct check_job *job = alloc_zero(sizeof(*job));
     memcpy(job->id, id, sizeof(job->id));
     job->next = slot < 0 ? 0 : (uint32_t)slot;
     job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
     job->is_own = is_own;
 
+    checks->job = job;
     checks->has_work = true;
     log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
 }
@@ -250,10 +271,10 @@ static void queue_own(struct node *node)
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->due_ms == 0)
         checks->due_ms = node->now_ms + pause_ms;
-    if (node->now_ms < checks->due_ms || checks->job != NULL ||
-        atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    if (node->now_ms < checks->due_ms)
         return;
-    }
+    if (checks->job != NULL || atomic_load_explicit(&node->draining, memory_order_relaxed))
+        return;
 
     bool is_due = false;
     for (uint32_t i = 0; i < node->groups_count && !is_due; i++)

@@ -120,11 +120,15 @@ static void family_forget(struct node_background_job *work)
 void compaction_turn(struct node *node)
 {
     struct compaction *compaction = node->compaction;
-    int64_t slot;
-    if (compaction->is_running || !atomic_exchange(&compaction->is_wanted, false) ||
-        !jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot)) {
+    if (compaction->is_running)
         return;
-    }
+    if (!atomic_exchange(&compaction->is_wanted, false))
+        return;
+
+    /* The job may have been cancelled while it was queued. */
+    int64_t slot;
+    if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot))
+        return;
 
     int family = atomic_load(&compaction->wanted);
     bool is_all = family == STORE_FAMILIES;

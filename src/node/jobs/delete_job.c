@@ -231,11 +231,13 @@ static void advance(struct group *group, struct running_job *job)
     assert(job->damage_retry_ms == 0); /* the sweep has skipped no damaged row */
     assert(job->plan == NULL);
 
-    job->state = job->state == JOB_DELETING && job->wants_forget ? JOB_FORGETTING : JOB_CLEAN;
-    if (job->state != JOB_CLEAN)
+    if (job->state == JOB_DELETING && job->wants_forget) {
+        job->state = JOB_FORGETTING;
         return;
+    }
 
     /* The job needs no further step, so the next slot gets its turn. */
+    job->state = JOB_CLEAN;
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
     group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
@@ -279,9 +281,10 @@ static void list_jobs_done(struct group *group, struct task *task)
     struct list *later = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
-        if (row->log_index <= task->applied)
-            list_append(later,
-                        &job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms)->link);
+        if (row->log_index > task->applied)
+            continue;
+        struct running_job *job = job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms);
+        list_append(later, &job->link);
     }
 }
 
@@ -516,14 +519,15 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
         return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
 
     /* ERR_NOT_FOUND is expected from read_job, if the job no longer runs. */
-    if (task->err != OK && (is_list || task->err != ERR_NOT_FOUND))
+    bool is_job_gone = !is_list && task->err == ERR_NOT_FOUND;
+    if (task->err != OK && !is_job_gone)
         return TASK_FAILED;
 
     if (group->role != RAFT_LEADER || group->term != task->term)
         return TASK_OLD_TERM;
     if (!is_list && task->job == NULL)
         return TASK_OBSOLETE;
-    return task->err == OK ? TASK_USABLE : TASK_JOB_GONE;
+    return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
 }
 
 static void task_done(struct node_background_job *background)
@@ -602,8 +606,11 @@ static void start_step(struct group *group, struct task *task, struct running_jo
  * because an earlier entry may end a job. */
 static bool may_work(const struct group *group)
 {
-    return group->role == RAFT_LEADER && !group->is_undecided && group->node->now_ms >= led_slot_of(group)->retry_ms &&
-           raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
+    if (group->role != RAFT_LEADER || group->is_undecided)
+        return false;
+    if (group->node->now_ms < led_slot_of(group)->retry_ms)
+        return false;
+    return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
 static bool needs_list(const struct group *group)
@@ -615,13 +622,15 @@ static bool needs_list(const struct group *group)
 static bool share_a_user(struct bytes these, struct bytes those)
 {
     struct bytes one, other;
-    bool has_more = selection_next_user(&these, &one) && selection_next_user(&those, &other);
+    bool has_both = selection_next_user(&these, &one) && selection_next_user(&those, &other);
 
-    /* As in a merge, always advance the list whose name is smaller. */
-    while (has_more && !bytes_is_equal(one, other))
-        has_more =
-            bytes_compare(one, other) < 0 ? selection_next_user(&these, &one) : selection_next_user(&those, &other);
-    return has_more;
+    /* As in a merge, always advance the list whose name is smaller. The loop ends at a match, or when a list ends. */
+    while (has_both && !bytes_is_equal(one, other))
+        if (bytes_compare(one, other) < 0)
+            has_both = selection_next_user(&these, &one);
+        else
+            has_both = selection_next_user(&those, &other);
+    return has_both;
 }
 
 /* The END of a job removes the user rows of the users that it selects. Returns whether another job still needs those
@@ -738,17 +747,24 @@ static bool take_turn(struct group *group, struct task *task)
     return true;
 }
 
+/* Goes round the slots until one of them has work. Returns false if none has. */
+static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        if (take_turn(&node->groups[work->next], &work->task))
+            return true;
+        work->next = (work->next + 1) % node->groups_count;
+    }
+    return false;
+}
+
 void delete_jobs_turn(struct node *node)
 {
     struct delete_jobs_work *work = node->delete_jobs;
     if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
 
-    /* Go round the slots until one of them has work. If none has, pause until the next second or the next change. */
-    uint32_t idle = 0;
-    for (; idle < node->groups_count && !take_turn(&node->groups[work->next], &work->task); idle++)
-        work->next = (work->next + 1) % node->groups_count;
-    work->is_active = idle < node->groups_count;
+    work->is_active = serve_next_slot(node, work);
 
     /* The ENDs are proposed together: when it is time, or when no slot has other work. */
     for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
@@ -787,8 +803,7 @@ void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret
     }
 }
 
-/* Returns whether this step of a DELETE_JOB command (enum delete_job_step) ends the job. */
-static bool ends_job(uint8_t step)
+static bool ends_job(enum delete_job_step step)
 {
     return step == DELETE_JOB_END || step == DELETE_JOB_END_HELD || step == DELETE_JOB_CANCEL;
 }
@@ -798,22 +813,29 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     assert(index <= group->applied); /* list_jobs_done relies on that */
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
-    struct command command;
-    const struct command_delete_job *change = &command.delete_job;
 
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
     purge_reread(group);
 
     /* Follow the change in memory if possible. Otherwise the jobs are read from the store again. */
-    if (slot->listed_term != group->term || encoded == NULL ||
-        command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)
+    struct command command;
+    bool can_follow = slot->listed_term == group->term && encoded != NULL;
+    if (!can_follow || command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK) {
         slot->must_list = true;
-    else if (change->step == DELETE_JOB_BEGIN)
-        list_append(&slot->searching,
-                    &job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms)->link);
-    else if (ends_job(change->step) && !free_job_with_id(work, &slot->clean, change->job))
-        (void)free_job_with_id(work, &slot->searching, change->job);
+        return;
+    }
+
+    const struct command_delete_job *change = &command.delete_job;
+    if (change->step == DELETE_JOB_BEGIN) {
+        struct running_job *job =
+            job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms);
+        list_append(&slot->searching, &job->link);
+    } else if (ends_job(change->step)) {
+        /* A job that is cancelled may still be searching. */
+        if (!free_job_with_id(work, &slot->clean, change->job))
+            (void)free_job_with_id(work, &slot->searching, change->job);
+    }
 }
 
 struct delete_jobs_work *delete_jobs_new(uint32_t slots)

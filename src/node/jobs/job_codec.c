@@ -20,13 +20,15 @@ struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text)
 node_id node_job_owner(struct bytes id)
 {
     /* An id begins with the id of its node and a hyphen (jobs.h). */
+    enum { DIGITS_MAX = 6 }; /* enough for any node id, and too few to overflow */
     uint64_t owner = 0;
     size_t at = 0;
-    for (; at < id.len && at < 6 && id.data[at] >= '0' && id.data[at] <= '9'; at++)
+    for (; at < MIN(id.len, (size_t)DIGITS_MAX) && id.data[at] >= '0' && id.data[at] <= '9'; at++)
         owner = owner * 10 + (uint64_t)(id.data[at] - '0');
 
-    bool is_ours = at > 0 && at < id.len && id.data[at] == '-' && owner <= WIRE_NODE_ID_MAX;
-    return is_ours ? (node_id)owner : 0;
+    if (at == 0 || at == id.len || id.data[at] != '-')
+        return 0;
+    return owner <= WIRE_NODE_ID_MAX ? (node_id)owner : 0;
 }
 
 /* ---- responses: each function both writes and reads its value, see base/codec.h ------------------- */

@@ -231,11 +231,15 @@ static void show(const struct job_record *job, uint64_t wall_ms, struct node_job
 {
     *ret = job->view;
 
-    uint64_t parts = NODE_JOB_PROGRESS_MAX;
-    uint64_t parts_done = job->total == 0 ? 0 : job->done * parts / job->total;
-    ret->progress = (uint32_t)(job->view.state == NODE_JOB_DONE ? parts : parts_done);
+    if (job->view.state == NODE_JOB_DONE)
+        ret->progress = NODE_JOB_PROGRESS_MAX;
+    else if (job->total == 0)
+        ret->progress = 0;
+    else
+        ret->progress = (uint32_t)(job->done * NODE_JOB_PROGRESS_MAX / job->total);
 
-    if (job->view.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->view.started_ms) {
+    bool can_estimate = job->done > 0 && wall_ms > job->view.started_ms;
+    if (job->view.state == NODE_JOB_RUNNING && can_estimate) {
         uint64_t spent_ms = wall_ms - job->view.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
     }
@@ -278,8 +282,9 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
 {
     /* The id comes from a client: it has no NUL, and can have any length. */
     char text[NODE_JOB_ID_BYTES];
-    size_t len = id.len < sizeof(text) - 1 ? id.len : sizeof(text) - 1;
-    memcpy(text, len == 0 ? (const uint8_t *)"" : id.data, len);
+    size_t len = MIN(id.len, sizeof(text) - 1);
+    if (len > 0)
+        memcpy(text, id.data, len);
     text[len] = '\0';
 
     /* An id is "<node>-<boot>-<number>". */
