@@ -87,42 +87,57 @@ void node_notify_listener(struct node *node)
     mutex_unlock(&notifier->lock);
 
     notifier->has_ended_call = false;
-    while (notifier->notifications_count > 0)
-        *place_of(notifier, notifier->notifications[--notifier->notifications_count]) = 0;
+    for (uint32_t i = 0; i < notifier->notifications_count; i++)
+        *place_of(notifier, notifier->notifications[i]) = 0;
+    notifier->notifications_count = 0;
 }
 
 bool node_visit_changed(struct node *node, struct node_notification notification, msg_on_changed *on_changed, void *arg)
 {
-    return notification.is_remote ? subscriptions_visit(node, notification, on_changed, arg)
-                                  : msg_visit_changed(node->msg, notification.slot, notification.after,
-                                                      notification.through, on_changed, arg);
+    if (notification.is_remote)
+        return subscriptions_visit(node, notification, on_changed, arg);
+    return msg_visit_changed(node->msg, notification.slot, notification.after, notification.through, on_changed, arg);
 }
 
-/* Callback for node_visit_changed: sets the channel hash at arg to 0 if that channel has changed. */
-static void clear_if_changed(void *arg, uint64_t channel, uint64_t index)
+struct wanted_channel {
+    uint64_t channel; /* a channel_hash */
+    bool is_found;
+};
+
+/* Callback for node_visit_changed: records in the struct wanted_channel at arg whether its channel has changed. */
+static void match_channel(void *arg, uint64_t channel, uint64_t index)
 {
-    uint64_t *wanted = arg;
+    struct wanted_channel *wanted = arg;
     (void)index;
-    if (*wanted == channel)
-        *wanted = 0;
+    if (wanted->channel == channel)
+        wanted->is_found = true;
 }
 
 /* Returns whether the entries of `notification` may have changed the channel. channel 0 stands for any channel. */
-static bool may_have(struct node *node, struct node_notification notification, uint64_t channel)
+static bool may_have_changed(struct node *node, struct node_notification notification, uint64_t channel)
 {
-    return notification.through > notification.after &&
-           (channel == 0 || !node_visit_changed(node, notification, clear_if_changed, &channel) || channel == 0);
+    if (notification.through <= notification.after)
+        return false;
+    if (channel == 0)
+        return true;
+
+    struct wanted_channel wanted = {.channel = channel};
+    bool are_changes_known = node_visit_changed(node, notification, match_channel, &wanted);
+    return wanted.is_found || !are_changes_known;
 }
 
 bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64_t index)
 {
-    if (may_have(node, (struct node_notification){slot, index, .through = node_applied_index(node, slot)}, channel))
+    const struct node_notification local = {.slot = slot, .after = index, .through = node_applied_index(node, slot)};
+    if (may_have_changed(node, local, channel))
         return true;
+    if (replica_may(node_group(node, slot), REPLICA_READ))
+        return false;
 
-    /* If the replica here cannot be read, the changes that another node has reported count too. */
-    return !replica_may(node_group(node, slot), REPLICA_READ) &&
-           may_have(node, (struct node_notification){slot, index, subscriptions_heard(node, slot), .is_remote = true},
-                    channel);
+    /* The replica here cannot be read, so the changes that another node has reported count too. */
+    const struct node_notification remote = {
+        .slot = slot, .after = index, .through = subscriptions_heard(node, slot), .is_remote = true};
+    return may_have_changed(node, remote, channel);
 }
 
 void node_set_listener(struct node *node, node_listener *on_notification, void *arg)
@@ -136,7 +151,7 @@ void node_set_listener(struct node *node, node_listener *on_notification, void *
 
 uint64_t node_applied_index(struct node *node, uint32_t slot)
 {
-    return slot >= node->groups_count
-               ? 0
-               : atomic_load_explicit(&node->groups[slot].published_applied, memory_order_acquire);
+    if (slot >= node->groups_count)
+        return 0;
+    return atomic_load_explicit(&node->groups[slot].published_applied, memory_order_acquire);
 }

@@ -132,7 +132,8 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
             continue;
         if (id > slot->fallback)
             return id;
-        first = first == 0 ? id : first;
+        if (first == 0)
+            first = id;
     }
     return first;
 }
@@ -196,9 +197,10 @@ static void add_change(struct subscription *slot, struct wire_change change)
         slot->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*slot->ring));
 
     /* The change replaces the oldest one, so the ring is complete only after that one's log index. */
-    struct wire_change *oldest = &slot->ring[slot->added++ % NOTIFICATION_CHANGES_MAX];
+    struct wire_change *oldest = &slot->ring[slot->added % NOTIFICATION_CHANGES_MAX];
     slot->after = MAX(slot->after, oldest->index);
     *oldest = change;
+    slot->added++;
 }
 
 /* Records which channels another node reports as changed, and wakes their readers. */
@@ -251,8 +253,9 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
     bool is_known = slot->after <= notification.after;
 
     /* Visit the changes from the newest to the oldest. */
-    for (uint64_t n = slot->added; is_known && n > 0 && slot->added - n < NOTIFICATION_CHANGES_MAX; n--) {
-        struct wire_change change = slot->ring[(n - 1) % NOTIFICATION_CHANGES_MAX];
+    uint64_t count = MIN(slot->added, (uint64_t)NOTIFICATION_CHANGES_MAX);
+    for (uint64_t age = 0; is_known && age < count; age++) {
+        struct wire_change change = slot->ring[(slot->added - 1 - age) % NOTIFICATION_CHANGES_MAX];
         if (change.index <= notification.after)
             break;
         if (change.index <= notification.through)
@@ -275,9 +278,10 @@ static void take_subscription(struct node *node, node_id from, const struct wire
     if (at == NODE_MEMBERS_MAX)
         return; /* the array is full of former members; their subscriptions will expire */
     if (at == all->subscribers_count)
-        all->subscribers[all->subscribers_count++].slots = NULL;
+        all->subscribers_count++;
+    else
+        free(all->subscribers[at].slots);
 
-    free(all->subscribers[at].slots);
     struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
         slots[i] = (struct subscribed_slot){notification->slots[i].slot, notification->slots[i].through, false};
@@ -294,8 +298,9 @@ struct change_list {
 static void list_change(void *arg, uint64_t channel, uint64_t index)
 {
     struct change_list *list = arg;
-    if (list->count++ < NOTIFICATION_CHANGES_MAX)
-        list->changes[list->count - 1] = (struct wire_change){channel, index};
+    if (list->count < NOTIFICATION_CHANGES_MAX)
+        list->changes[list->count] = (struct wire_change){channel, index};
+    list->count++;
 }
 
 /* Returns a notification of the slot's changes after the log index `after`. The changes are in the scratch arena. */
@@ -346,27 +351,34 @@ enum err subscriptions_receive(struct node *node, node_id from, struct bytes bod
 {
     struct wire_notification notification;
     enum err err = notification_decode(body, &node->scratch, &notification, why);
-
-    for (uint32_t i = 0; err == OK && i < notification.slots_count; i++)
-        if (notification.slots[i].slot >= node->groups_count)
-            return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", notification.slots[i].slot);
     if (err != OK || notification.slots_count == 0)
         return err;
+    for (uint32_t i = 0; i < notification.slots_count; i++)
+        if (notification.slots[i].slot >= node->groups_count)
+            return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", notification.slots[i].slot);
 
     if (notification.is_subscription)
         take_subscription(node, from, &notification);
-    for (uint32_t i = 0; !notification.is_subscription && i < notification.slots_count; i++)
-        take_notification(node, from, &notification.slots[i]);
+    else
+        for (uint32_t i = 0; i < notification.slots_count; i++)
+            take_notification(node, from, &notification.slots[i]);
     return OK;
 }
 
 void subscriptions_turn(struct node *node, bool has_ticked)
 {
     struct subscriptions *all = node->subscriptions;
-    bool is_due = atomic_exchange(&all->is_due, false) || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
-    if ((is_due || has_ticked) && (choose_sources(node) || is_due))
-        subscribe(node);
 
+    /* Subscribe when that was requested or is due again, and as soon as a tick finds that a source has changed. */
+    bool was_requested = atomic_exchange(&all->is_due, false);
+    bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
+    if (is_due || has_ticked) {
+        bool has_changed = choose_sources(node);
+        if (is_due || has_changed)
+            subscribe(node);
+    }
+
+    /* Go backwards, because the last subscriber takes the place of one that has expired. */
     for (uint32_t i = all->subscribers_count; i-- > 0;) {
         if (node->now_ms < all->subscribers[i].until_ms) {
             publish(node, &all->subscribers[i]);
