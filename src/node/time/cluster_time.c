@@ -183,9 +183,10 @@ static struct poll take_poll(const struct node *node)
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
-    int64_t offset_ms = atomic_load(&node->clock.offset_ms), by_ms = poll->median_ms - offset_ms;
+    int64_t offset_ms = atomic_load(&node->clock.offset_ms);
+    int64_t by_ms = poll->median_ms - offset_ms; /* how far the poll is ahead of this node's time */
 
-    /* Rule 2: time how long the majority has reported the same step. A different step begins the wait again. */
+    /* Rule 2: measure how long the majority has reported the same step. A different step begins the wait again. */
     bool is_step = poll->is_agreed && time->has_time && !is_near(by_ms, 0);
     if (!is_step)
         time->step_since_ms = 0;
@@ -193,14 +194,18 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         time->step_since_ms = boot_now(node);
     time->step_ms = poll->median_ms;
     bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
-
     bool is_confirmed = poll->is_agreed && !must_wait;
-    if (is_confirmed && is_step)
-        log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
 
-    /* Until a majority has agreed for the first time, the node follows the poll at once. */
-    if (!time->has_time || is_confirmed) /* correct only half of a small difference, to smooth measurement errors */
-        atomic_store(&node->clock.offset_ms, offset_ms + (time->has_time && !is_step ? by_ms / 2 : by_ms));
+    if (!time->has_time) {
+        /* There is no time to protect yet, so follow the poll at once. */
+        atomic_store(&node->clock.offset_ms, poll->median_ms);
+    } else if (is_confirmed && is_step) {
+        log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
+        atomic_store(&node->clock.offset_ms, poll->median_ms);
+    } else if (is_confirmed) {
+        /* Correct only half of a small difference, to smooth errors of measurement. */
+        atomic_store(&node->clock.offset_ms, offset_ms + by_ms / 2);
+    }
     time->has_time |= is_confirmed;
 
     /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
@@ -287,14 +292,16 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
     }
 
     /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */
-    int64_t error_ms = own_offset(node) - (poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms));
+    int64_t right_ms = poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms);
+    int64_t error_ms = own_offset(node) - right_ms;
     if (is_near(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
     } else {
+        int64_t error_s = llabs(error_ms) / 1000;
         alarm_hold(node, NODE_ALARM_CLOCK_WRONG,
-                   "the clock of this node is %lld s %s cluster time, which is used instead: correct the clock, for "
-                   "example with NTP",
-                   llabs(error_ms) / 1000, error_ms > 0 ? "ahead of" : "behind");
+                   "the clock of this node is %" PRId64 " s %s cluster time, which is used instead: correct the clock, "
+                   "for example with NTP",
+                   error_s, error_ms > 0 ? "ahead of" : "behind");
     }
 }
 
@@ -306,7 +313,8 @@ static void judge(struct node *node)
     bool is_confirmed = follow_majority(node, &poll);
     /* Newly added nodes can form a majority that has no trusted time. Wait a while for the older nodes to report
      * theirs. */
-    if (poll.trusted_ms == 0 && poll.heard < poll.members && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
+    bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
+    if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
 
     if (is_confirmed)
@@ -330,7 +338,8 @@ bool time_turn(struct node *node)
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
 
-    bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= (time->has_time ? TIME_ASK_MS : TIME_ASK_FIRST_MS);
+    uint64_t interval_ms = time->has_time ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
+    bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= interval_ms;
     if (is_due) {
         time->asked_ms = boot_ms;
         for (uint32_t i = 0; i < node->peers_count; i++)
@@ -377,8 +386,9 @@ enum err time_boot(struct node *node, struct why *why)
     }
     store_value_done(&value);
 
-    return err == OK || err == ERR_NOT_FOUND ? OK
-                                             : why_set(why, err, "cannot read the time at which this node last ran");
+    if (err == OK || err == ERR_NOT_FOUND)
+        return OK;
+    return why_set(why, err, "cannot read the time at which this node last ran");
 }
 
 void time_free(struct node *node)
