@@ -59,9 +59,11 @@ static void measure(struct node_background_job *job)
 
     lag->found = (struct oldest){0};
     lag->is_measured = node_answer(node, &lag->call, 0, &arena, &answer, NULL) == OK;
-    for (slot_id slot = 0; lag->is_measured && answer.consumers.count > 0 && slot < node->groups_count; slot++)
-        if (node->groups[slot].role == RAFT_LEADER)
-            measure_slot(lag, &answer.consumers, slot);
+    if (lag->is_measured && answer.consumers.count > 0) {
+        for (slot_id slot = 0; slot < node->groups_count; slot++)
+            if (node->groups[slot].role == RAFT_LEADER)
+                measure_slot(lag, &answer.consumers, slot);
+    }
 
     arena_done(&arena);
 }
@@ -131,11 +133,15 @@ void consumer_lag_second(struct node *node)
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
     const struct oldest *published = &node->upkeep->consumer_lag->published;
-    int64_t lag_ms = published->since_ms == 0 ? 0 : (int64_t)(node_time_ms(node) - published->since_ms);
-    ret->consumer_lag_s = lag_ms > 0 ? (uint64_t)lag_ms / 1000 : 0;
+    ret->consumer_lag_s = 0;
+    if (published->since_ms == 0)
+        return;
 
-    if (published->since_ms != 0)
-        overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)published->slot, lag_ms, "unconfirmed");
+    /* The lag is negative if the delete is dated in the future. */
+    int64_t lag_ms = (int64_t)(node_time_ms(node) - published->since_ms);
+    if (lag_ms > 0)
+        ret->consumer_lag_s = (uint64_t)lag_ms / 1000;
+    overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)published->slot, lag_ms, "unconfirmed");
 }
 
 struct consumer_lag *consumer_lag_new(void)

@@ -15,7 +15,9 @@ void current_second(struct group *group, uint64_t time_ms)
     /* All slots are due together, so that they share one sync. */
     bool is_due =
         upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
-    if (!is_due || !time_is_known(node) || replica_is_absent(group) || !replica_may(group, REPLICA_READ))
+    if (!is_due || !time_is_known(node))
+        return;
+    if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
 
     /* A replica that has been out of touch for long keeps its old record. */

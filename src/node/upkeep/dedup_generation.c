@@ -13,7 +13,11 @@
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-enum { INTERVAL_MAX_MS = 60000, FUTURE_MS = 60000 };
+enum {
+    CHECKS_PER_GENERATION = 8, /* how often the leader checks whether a new generation is due */
+    INTERVAL_MAX_MS = 60000,   /* it also checks at least once in this time */
+    FUTURE_MS = 60000
+};
 
 /* Loads the slot's state into the cache, for reads_pass. */
 static void read_state(struct node *node, slot_id slot, uint64_t unused)
@@ -28,17 +32,20 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
-    uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
-    uint64_t interval_ms = quarter_ms / 8 < INTERVAL_MAX_MS ? quarter_ms / 8 : INTERVAL_MAX_MS;
-
-    if (group->role != RAFT_LEADER || !time_is_trusted(node))
+    if (group->role != RAFT_LEADER || !time_is_trusted(node)) {
         upkeep->future_ms = 0;
-
-    if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
-        node->now_ms - upkeep->generation_ms < interval_ms) {
         return;
     }
-    if (!time_is_trusted(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
+
+    uint64_t window_ms = node->options.dedup_window_ms;
+    uint64_t quarter_ms = window_ms / 4; /* the length of a generation */
+    if (quarter_ms == 0 || replica_is_halted(group))
+        return;
+
+    uint64_t interval_ms = MIN(quarter_ms / CHECKS_PER_GENERATION, (uint64_t)INTERVAL_MAX_MS);
+    if (node->now_ms - upkeep->generation_ms < interval_ms)
+        return;
+    if (!reads_pass(&upkeep->generation_gate, group, read_state, 0))
         return;
     upkeep->generation_ms = node->now_ms;
 
@@ -59,7 +66,8 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         upkeep->future_ms = node->now_ms;
     bool is_future = upkeep->future_ms != 0 && node->now_ms - upkeep->future_ms >= FUTURE_MS;
 
-    if (state.dedup_rows > 0 && (now_ms >= state.dedup_started_ms + quarter_ms || is_future)) {
+    bool is_old = now_ms >= state.dedup_started_ms + quarter_ms;
+    if (state.dedup_rows > 0 && (is_old || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
         struct raft_pos pos;
         (void)route_propose_own(group, &command, &pos); /* if refused, the next check retries */

@@ -169,23 +169,31 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     struct row_applied applied;
     store_last_applied(node->store, slot, &applied);
     uint64_t now_ms = node_time_ms(node);
-    enum err err = OK;
     *ret = 0;
 
-    /* Search by bisection. The first probe is at `low`, because usually no record is dated in the future. */
-    for (raft_index low = front + 1, high = applied.index, at = low; err == OK && low <= high;
-         at = low + (high - low) / 2) {
-        struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, at, high);
+    /* Bisect [low, high]. The first probe is at `low`, because usually no record is dated in the future. */
+    raft_index low = front + 1, high = applied.index;
+    raft_index probe = low;
+    while (low <= high) {
+        /* Not every log index has a record, so take the first one from the probe on. */
+        struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, probe, high);
         const struct row_delete_record *record = store_iter_next(iter) ? store_iter_delete_record(iter) : NULL;
-        if (record != NULL && record->deleted_at_ms > now_ms) {
+        if (record == NULL) {
+            high = probe - 1;
+        } else if (record->deleted_at_ms > now_ms) {
             low = record->log_index + 1;
         } else {
-            *ret = record != NULL && record->deleted_at_ms < young_ms ? MAX(*ret, record->log_index) : *ret;
-            high = at - 1;
+            if (record->deleted_at_ms < young_ms)
+                *ret = MAX(*ret, record->log_index);
+            high = probe - 1;
         }
-        err = store_iter_done(iter);
+
+        enum err err = store_iter_done(iter);
+        if (err != OK)
+            return err;
+        probe = low + (high - low) / 2;
     }
-    return err;
+    return OK;
 }
 
 /* Moves both floors of the plan past the old records and jobs that no member needs for a delta. Sets *ret_by_age to the
@@ -284,6 +292,16 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     return err;
 }
 
+/* Returns whether a read has succeeded. If not, reports a damaged row, or stops the node after any other error. */
+static bool check_read(struct group *group, enum err err, const char *text)
+{
+    if (err == ERR_CORRUPT)
+        damage_found(group->node, group->slot);
+    else if (err != OK)
+        node_fail(group->node, err, text);
+    return err == OK;
+}
+
 /* Computes the new floors. With force, both become this node's applied index, whatever the records' age. Returns
  * false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
@@ -292,11 +310,7 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     struct msg_slot_state state;
     struct why why = {0};
     enum err err = msg_get_slot_state(node->msg, group->slot, &state, &why);
-    if (err == ERR_CORRUPT)
-        damage_found(node, group->slot);
-    else if (err != OK)
-        node_fail(node, err, why.text);
-    if (err != OK)
+    if (!check_read(group, err, why.text))
         return false;
 
     *ret = (struct collection_plan){.floor_before = state.floor,
@@ -322,12 +336,7 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     }
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
-
-    if (err == ERR_CORRUPT)
-        damage_found(node, group->slot);
-    else if (err != OK)
-        node_fail(node, err, "cannot read the delete log");
-    if (err != OK)
+    if (!check_read(group, err, "cannot read the delete log"))
         return false;
 
     upkeep_of(group)->front.term = group->term;
@@ -347,7 +356,8 @@ static const char *blocked_by(const struct group *group, const struct collection
         return NULL;
     if (replica_is_halted(group))
         return "damaged";
-    if (plan->held_by_count > 0 || (plan->awaited.index != 0 && !plan->awaited.is_proven))
+    bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
+    if (plan->held_by_count > 0 || lacks_proof)
         return "replica_behind";
 
     /* The wait after a proof ends by itself, and no operator needs to act. */
@@ -406,8 +416,8 @@ static void read_old_records(struct node *node, slot_id slot, uint64_t front)
             break;
         last_record = record->log_index;
     }
-
     enum err err = store_iter_done(iter);
+
     if (err == OK)
         err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
     if (err == OK)
@@ -425,8 +435,13 @@ void delete_log_second(struct group *group)
         return;
     }
 
-    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS || !prepare_front(group) ||
-        !reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
+    if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS)
+        return;
+
+    /* make_plan runs on the loop, so other threads do its slow reads first. */
+    if (!prepare_front(group))
+        return;
+    if (!reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
         return;
 
     upkeep->collected_ms = node->now_ms;
@@ -439,9 +454,13 @@ void delete_log_second(struct group *group)
     upkeep->delete_log =
         (struct owed){.blocked_by = blocked_by(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
 
+    if (!has_work(&plan) || replica_is_halted(group))
+        return;
     struct raft_pos pos;
-    /* If the proposal is refused, the next check retries. */
-    if (has_work(&plan) && !replica_is_halted(group) && propose(group, &plan, false, &pos) == OK && plan.has_more)
+    if (propose(group, &plan, false, &pos) != OK)
+        return; /* the next check retries */
+
+    if (plan.has_more)
         upkeep->collected_ms -= NODE_COLLECT_INTERVAL_MS; /* continue in the next second, to keep up with expiry */
 }
 
@@ -457,7 +476,8 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
 
-    struct node_admin *admin = call->admin = alloc_zero(sizeof(*admin));
+    struct node_admin *admin = alloc_zero(sizeof(*admin));
+    call->admin = admin;
     admin->floor_before = admin->floor_after = plan.floor_before;
     admin->held_by_count = plan.held_by_count;
     memcpy(admin->held_by, plan.held_by, sizeof(plan.held_by));

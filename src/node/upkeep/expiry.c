@@ -34,10 +34,11 @@
 #include "wire/command.h"
 
 enum {
-    AHEAD_MS = 3600000,     /* the schedule has the channels that are due within this time */
-    SCAN_EARLY_MS = 600000, /* a scan begins this long before the first unscheduled channel is due */
-    DAMAGED_MS = 10000,     /* delay before damaged rows are read again */
-    BACK_MS = 2000,         /* if the time goes back by more than this, the schedules are rebuilt */
+    AHEAD_MS = 3600000,               /* the schedule has the channels that are due within this time */
+    SCAN_EARLY_MS = 600000,           /* a scan begins this long before the first unscheduled channel is due */
+    DAMAGED_MS = 10000,               /* delay before damaged rows are read again */
+    REFUSED_MS = NODE_SECOND_MS / 10, /* a slot pauses this long after a refused command */
+    BACK_MS = 2000,                   /* if the time goes back by more than this, the schedules are rebuilt */
     /* Two limits: the due channels in one step, and the commands that expiry proposes before it waits for them to be
      * applied */
     STEP_CHANNELS = 256
@@ -236,7 +237,7 @@ static bool propose(struct group *group, const struct command *command)
         return false;
 
     if (!may_work(group) || route_propose_own(group, command, &pos) != OK) {
-        schedule->retry_ms = node->now_ms + NODE_SECOND_MS / 10;
+        schedule->retry_ms = node->now_ms + REFUSED_MS;
         return false;
     }
 
@@ -268,7 +269,8 @@ static void take_channel(struct group *group, const struct msg_expired_channel *
     /* A damaged channel that yields no command is read again only after a pause. */
     if (item->is_damaged) {
         note_damage(group);
-        due.due_ms = item->commands_count > 0 ? due.due_ms : now_ms + DAMAGED_MS;
+        if (item->commands_count == 0)
+            due.due_ms = now_ms + DAMAGED_MS;
     }
 
     /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
@@ -315,8 +317,9 @@ static void take_found(struct group *group)
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
 
-    bool has_dropped = found->drops.count == 0 ||
-                       propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
+    bool has_dropped = true;
+    if (found->drops.count > 0)
+        has_dropped = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
 
     /* The channels of the query come first in the result. The others were found by the scan. */
     for (uint32_t i = 0; i < found->count; i++) {
@@ -332,6 +335,15 @@ static void take_found(struct group *group)
         take_scan(group, found, now_ms);
 }
 
+/* Returns whether the error of a step must stop the node. Damaged rows do not. An error other than a disk failure
+ * counts only on a healthy leader: elsewhere, an install may have replaced the rows while the step read them. */
+static bool is_fatal(const struct group *group, enum err err)
+{
+    if (err == OK || err == ERR_CORRUPT)
+        return false;
+    return err == ERR_DISK_FAILED || may_work(group);
+}
+
 static void step_done(struct node_background_job *job)
 {
     struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
@@ -340,15 +352,15 @@ static void step_done(struct node_background_job *job)
     struct schedule *schedule = schedule_of(group);
     expiry->is_busy = false;
 
-    if (expiry->err != OK && expiry->err != ERR_CORRUPT && (expiry->err == ERR_DISK_FAILED || may_work(group))) {
+    if (is_fatal(group, expiry->err)) {
         node_fail(node, expiry->err, expiry->why.text);
     } else if (expiry->is_obsolete || schedule->term != group->term || !may_work(group)) {
-        /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot.
-         * On a follower, an install may have replaced the rows while the step read them. */
+        /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot. */
         schedule_end(schedule);
     } else if (expiry->err == OK) {
         take_found(group);
     } else {
+        /* Rows that every step needs are damaged. Begin again after a pause. */
         note_damage(group);
         schedule_end(schedule);
         schedule->retry_ms = node->now_ms + DAMAGED_MS;
@@ -432,7 +444,8 @@ static bool begin_step(struct group *group)
     /* After a restore, release the reads once all channels that were due at the end of the scan are done. Do not
      * wait until no channel is due: with new messages arriving, that may never happen. */
     uint64_t restored_ms = schedule->scanned_ms;
-    if (!scans && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
+    bool has_caught_up = !scans && first_ms(&schedule->due) > restored_ms;
+    if (has_caught_up && group->applied >= group->last_at_start)
         end_restore(group);
 
     if (!scans && first_ms(&schedule->due) > now_ms)
@@ -452,7 +465,8 @@ static bool begin_step(struct group *group)
 static void end_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_end(&expiry->slots[slot]);
-    expiry->is_obsolete |= expiry->is_busy && expiry->query.slot == slot;
+    if (expiry->is_busy && expiry->query.slot == slot)
+        expiry->is_obsolete = true;
 }
 
 /* Reads the cluster time. If it has gone back, discards all schedules, because their due times now lie too far
@@ -461,9 +475,16 @@ static void take_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
     uint64_t now_ms = node_time_ms(node);
-    for (uint32_t i = 0; now_ms + BACK_MS < expiry->now_ms && i < node->groups_count; i++)
-        end_slot(expiry, i);
+    if (now_ms + BACK_MS < expiry->now_ms)
+        for (uint32_t i = 0; i < node->groups_count; i++)
+            end_slot(expiry, i);
     expiry->now_ms = now_ms;
+}
+
+/* Returns whether the slot waits for commands that it has proposed within the last second. */
+static bool is_waiting_briefly(const struct group *group)
+{
+    return is_waiting(group) && group->node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
 }
 
 void expiry_turn(struct node *node)
@@ -472,14 +493,17 @@ void expiry_turn(struct node *node)
     take_time(node);
     msg_take_due(node->msg, take_due, expiry);
 
-    if (!expiry->is_active || expiry->is_busy || node->is_failed || node->was_drained || !time_is_trusted(node))
+    if (!expiry->is_active || expiry->is_busy)
+        return;
+    if (node->is_failed || node->was_drained || !time_is_trusted(node))
         return;
 
     /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
-    if (expiry->unawaited >= STEP_CHANNELS && is_waiting(&node->groups[expiry->slot]) &&
-        node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
-        return;
-    expiry->unawaited = expiry->unawaited >= STEP_CHANNELS ? 0 : expiry->unawaited;
+    if (expiry->unawaited >= STEP_CHANNELS) {
+        if (is_waiting_briefly(&node->groups[expiry->slot]))
+            return;
+        expiry->unawaited = 0;
+    }
 
     /* Start a step for the next slot that has work. Stay active while a slot is about to have its commands applied. */
     bool will_continue = false;
@@ -488,7 +512,7 @@ void expiry_turn(struct node *node)
         struct group *group = &node->groups[expiry->slot];
         if (begin_step(group))
             return;
-        will_continue |= is_waiting(group) && node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
+        will_continue |= is_waiting_briefly(group);
     }
     expiry->is_active = will_continue; /* if false, expiry pauses until the next second */
 }

@@ -15,6 +15,8 @@
 #include "sys/failpoint.h"
 #include "sys/log.h"
 
+enum { FULL_LOG_MS = 60000 }; /* interval of the log line about a disk that is too full for a flush */
+
 struct flush {
     struct node_background_job job;
     bool is_busy;
@@ -50,7 +52,7 @@ static void flush_done(struct node_background_job *job)
 
     /* After ERR_DISK_FULL nothing was written, so it is safe to try again. */
     if (flush->err == ERR_DISK_FULL) {
-        log_every(60000, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
+        log_every(FULL_LOG_MS, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
                   "detail=%s", LOG_QUOTED(flush->why.text));
         flush->retry_ms = job->node->now_ms + NODE_SECOND_MS;
     } else if (flush->err != OK) {

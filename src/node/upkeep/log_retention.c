@@ -27,7 +27,11 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-enum { ESTIMATED_SAMPLES = 16, SAMPLE_MINUTES = 30 };
+enum {
+    ESTIMATED_SAMPLES = 16,    /* most samples for the log that existed at startup */
+    SAMPLE_MINUTES = 30,       /* a log that has grown gets a new sample after this time */
+    SAMPLES_PER_MAX_BYTES = 16 /* it gets this many samples while it grows by log_max_bytes */
+};
 /* estimate_samples blocks the loop while it reads. Once a turn has taken this long, the remaining slots postpone
  * their estimate. */
 enum { SAMPLING_MS = 100 };
@@ -118,12 +122,11 @@ static void sample_applied(struct group *group, uint64_t time_ms)
         estimate_samples(group);
 
     const struct log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
-    uint64_t step_bytes = group->node->options.log_max_bytes / 16 + 1;
-    uint64_t step_ms = SAMPLE_MINUTES * 60000ull;
-    if (group->applied > newest->index &&
-        (upkeep->log_bytes - newest->bytes >= step_bytes || time_ms - newest->time_ms >= step_ms)) {
+    uint64_t step_bytes = group->node->options.log_max_bytes / SAMPLES_PER_MAX_BYTES + 1;
+    bool has_grown = upkeep->log_bytes - newest->bytes >= step_bytes;
+    bool has_aged = time_ms - newest->time_ms >= SAMPLE_MINUTES * 60000ull;
+    if (group->applied > newest->index && (has_grown || has_aged))
         add_sample(upkeep, group->applied, time_ms);
-    }
 }
 
 /* ---- how much to remove ---------------------------------------------------------------------- */
@@ -222,8 +225,10 @@ static bool compact_through(struct group *group, raft_index to, raft_index least
 
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
-    raft_term term = to < group->base.index + least ? 0 : raft_term_at(group->raft, to);
-    if (term == 0)
+    if (to < group->base.index + least)
+        return false;
+    raft_term term = raft_term_at(group->raft, to);
+    if (term == 0) /* the Raft core does not have the entry */
         return false;
 
     store_compact_prefix(disk_batch(group->node), group->slot, to, term);
@@ -237,11 +242,14 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
 {
     assert(!raft_log_is_compacting(group));
     raft_index to = group->applied;
-    raft_term term = to <= group->base.index ? 0 : raft_term_at(group->raft, to);
-    if (term != 0) {
-        store_compact_prefix(batch, group->slot, to, term);
-        remove_configs(group, to);
-    }
+    if (to <= group->base.index)
+        return;
+    raft_term term = raft_term_at(group->raft, to);
+    if (term == 0) /* the Raft core does not have the entry */
+        return;
+
+    store_compact_prefix(batch, group->slot, to, term);
+    remove_configs(group, to);
 }
 
 /* Lets the Raft log delete its oldest file, if the files are too large. Returns the index through which the slot's
@@ -249,10 +257,15 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
  * and returns 0. */
 static raft_index find_old(struct group *group)
 {
-    const char *why;
     raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
-    if (old == 0 || (!is_replaced(group) && limit_target(group, old, &why) >= old))
+    if (old == 0)
+        return 0;
+
+    const char *why;
+    bool can_remove = !is_replaced(group) && limit_target(group, old, &why) >= old;
+    if (can_remove)
         return old;
+
     disk_move_log(group->node, group->slot);
     return 0;
 }
@@ -269,18 +282,33 @@ void raft_log_save_commit(struct group *group)
     }
 }
 
+/* Returns how many entries a compaction must remove at least. Normally it waits for many, unless some entries must go
+ * (is_urgent), or the log is larger than log_max_bytes. */
+static uint64_t least_entries(const struct group *group, bool is_urgent)
+{
+    const struct node_options *options = &group->node->options;
+    bool is_large = options->log_max_bytes != 0 && raft_log_bytes(group) > options->log_max_bytes;
+    if (is_urgent || is_large)
+        return 1;
+    return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
+}
+
 void raft_log_second(struct group *group, uint64_t time_ms)
 {
+    struct slot_upkeep *upkeep = upkeep_of(group);
     raft_log_save_commit(group);
 
     /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
-    raft_index old = find_old(group), damaged = upkeep_of(group)->damaged;
-    old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
-    if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
+    raft_index must_go = find_old(group);
+    if (raft_log_has_damaged(group))
+        must_go = MAX(must_go, upkeep->damaged);
+
+    bool is_empty = group->last.index == group->base.index;
+    if (is_empty || raft_log_is_compacting(group) || is_replaced(group))
         return;
 
     /* The first samples need reads from the disk. Leave them to a later turn if this one is long already. */
-    bool reads_samples = upkeep_of(group)->samples_count == 0 && count_from_before_start(group) > 0;
+    bool reads_samples = upkeep->samples_count == 0 && count_from_before_start(group) > 0;
     if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
@@ -288,17 +316,14 @@ void raft_log_second(struct group *group, uint64_t time_ms)
 
     const char *why;
     raft_index wanted = find_target(group, time_ms);
-    raft_index target = MAX(old, wanted), to = limit_target(group, target, &why);
+    raft_index target = MAX(must_go, wanted);
+    raft_index to = limit_target(group, target, &why);
+    uint64_t least = least_entries(group, must_go != 0);
+    bool has_begun = compact_through(group, to, least);
 
-    /* Normally wait until many entries can be removed at once. */
-    uint64_t max_bytes = group->node->options.log_max_bytes;
-    bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* compact even a few entries */
-    uint64_t least = old != 0 || is_large ? 0 : group->node->options.log_min_keep / 4;
-    least = least < NODE_COMPACT_MIN_ENTRIES ? least + 1 : NODE_COMPACT_MIN_ENTRIES;
-
-    /* If entries should have gone but something keeps them, report that as overdue work. */
-    bool is_owed = !compact_through(group, to, least) && target >= group->base.index + least;
-    owed_set(&upkeep_of(group)->raft_log, group->node->now_ms, is_owed ? why : NULL);
+    /* If enough entries should have gone, but something keeps them, report that as overdue work. */
+    bool is_owed = !has_begun && target >= group->base.index + least;
+    owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? why : NULL);
 }
 
 bool raft_log_has_damaged(const struct group *group)
@@ -443,8 +468,10 @@ void raft_log_compact(struct group *group, struct node_call *call)
     }
     /* Without a replica this node does not know the members of the slot: one of them calls the others. */
     node_id to = group_route(group);
-    if (to == 0 || !forward_call(group, call, to))
-        waiter_finish(group->node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
+    if (to == 0)
+        waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
+    else if (!forward_call(group, call, to))
+        waiter_finish(group->node, call, ERR_NOT_LEADER, NULL);
 }
 
 /* Finishes a NODE_CALL_COMPACT call. `why` names what stopped the compaction before the requested index, or is NULL. */
@@ -473,12 +500,16 @@ void raft_log_continue(struct group *group)
      * reached. */
     while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
-        const char *why = is_replaced(group) ? "installing" : NULL;
-        if (why != NULL || call->priv.index <= group->base.index) {
-            answer(group, call, why);
+        if (is_replaced(group)) {
+            answer(group, call, "installing");
+            continue;
+        }
+        if (call->priv.index <= group->base.index) {
+            answer(group, call, NULL);
             continue;
         }
 
+        const char *why;
         raft_index to = limit_target(group, call->priv.index, &why);
         if (!compact_through(group, to, 1)) {
             answer(group, call, why);

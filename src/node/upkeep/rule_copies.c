@@ -93,8 +93,15 @@ void rule_copies_second(struct node *node)
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
     }
 
+    if (!is_leader)
+        return;
+
     /* Continue where the last second has stopped. Both the open calls and those begun in one second are limited. */
-    for (uint32_t i = 0, begun = 0; is_leader && i < node->groups_count && MAX(begun, copies->open) < CALLS_MAX; i++) {
+    uint32_t begun = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        if (begun >= CALLS_MAX || copies->open >= CALLS_MAX)
+            return;
+
         const struct copy *copy = &copies->slots[copies->next];
         if (copy->revision < copies->revision && !copy->is_open) {
             send_copy(node, copies, copies->next);

@@ -162,7 +162,8 @@ static void propose(struct sender_sweep *sweep, struct group *group)
     }
 
     msg_sweep_confirm(sweep->steps);
-    if (++sweep->unawaited == UNAWAITED_MAX) {
+    sweep->unawaited++;
+    if (sweep->unawaited == UNAWAITED_MAX) {
         sweep->awaited = pos.index;
         sweep->unawaited = 0;
     }
