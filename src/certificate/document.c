@@ -3,6 +3,8 @@
  * form (canonical.h). */
 #include "certificate/document.h"
 
+#include <inttypes.h>
+
 #include "certificate/key.h"
 #include "sys/clock.h"
 #include "text/base64.h"
@@ -93,7 +95,7 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
 
     jwrite_member_text(out, "cluster", statement->cluster);
     jwrite_key(out, "delete_id");
-    buf_printf(out, "\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
+    buf_printf(out, "\"%u-%" PRIu64 "\"", record->slot, record->log_index);
 
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
@@ -218,7 +220,7 @@ static void append_member(const struct certificate_statement *statement, struct 
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "node", statement->node);
     jwrite_key(out, "incarnation");
-    buf_printf(out, "\"%016llx\"", (unsigned long long)statement->incarnation);
+    buf_printf(out, "\"%016" PRIx64 "\"", statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
     if (statement->job != NULL)
         put_slots(out, statement);

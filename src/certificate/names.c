@@ -38,10 +38,16 @@ void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1])
 
 bool certificate_is_salt(struct bytes text)
 {
-    bool ret = text.len == CERTIFICATE_SALT_DIGITS;
-    for (size_t i = 0; ret && i < text.len; i++)
-        ret = (text.data[i] >= '0' && text.data[i] <= '9') || (text.data[i] >= 'a' && text.data[i] <= 'f');
-    return ret;
+    if (text.len != CERTIFICATE_SALT_DIGITS)
+        return false;
+
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        bool is_hex_digit = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f');
+        if (!is_hex_digit)
+            return false;
+    }
+    return true;
 }
 
 struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena)

@@ -143,14 +143,14 @@ static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t 
 static const struct certificate_job *read_job(const struct jvalue *object, struct arena *arena)
 {
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
-    uint64_t type, slots = 0;
 
     job->id = get_text(object, "job_id");
     get_texts(object, delete_origin_given(&job->origin));
 
     job->selection.before_ms = get_time(object, "before");
-    job->selection.channel_type =
-        type_filter_of(canonical_get_number(find(object, "channel_type"), &type) ? (uint8_t)type : CHANNEL_TYPE_ANY);
+    uint64_t type;
+    bool has_type = canonical_get_number(find(object, "channel_type"), &type);
+    job->selection.channel_type = type_filter_of(has_type ? (uint8_t)type : CHANNEL_TYPE_ANY);
     job->selection.channel_prefix = get_text(object, "channel_prefix");
     job->selection.forget_channels = get_bool(object, "forget_channels");
     job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
@@ -159,6 +159,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->selection.names_hash = get_text(object, "names_hash");
 
     job->has_blocked = get_bool(object, "block");
+    uint64_t slots = 0;
     (void)canonical_get_number(find(object, "slots"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
     return job;
@@ -172,7 +173,8 @@ static void read_removed(const struct jvalue *list, struct arena *arena, struct 
 
     uint64_t *nodes = arena_zero(arena, list->count * sizeof(*nodes));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next)
-        statement->removed_count += canonical_get_number(item, &nodes[statement->removed_count]);
+        if (canonical_get_number(item, &nodes[statement->removed_count]))
+            statement->removed_count++;
     statement->removed = nodes;
 }
 
@@ -338,8 +340,9 @@ static enum err read_parts(const struct jvalue *document, const struct certifica
     struct certificate_part *parts = arena_zero(arena, list->count * sizeof(*parts));
     uint32_t count = 0;
     for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
-        parts[count].statement = *shared;
-        if (!read_part(document, item, arena, &parts[count++]))
+        struct certificate_part *part = &parts[count++];
+        part->statement = *shared;
+        if (!read_part(document, item, arena, part))
             return why_set(why, ERR_BAD_FORMAT, "item %u of 'members' has the wrong form", count);
     }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
  * saved text is: CLUSTER REPLICAS NODE KEY NAME. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -63,13 +64,17 @@ static bool has_key(const struct saved_key *saved, const uint8_t key[CERTIFICATE
     return memcmp(saved->key, key, CERTIFICATE_KEY_BYTES) == 0;
 }
 
+static bool is_same_line(const struct saved_key *a, const struct saved_key *b)
+{
+    return a->replicas == b->replicas && a->node == b->node && has_key(a, b->key) && bytes_is_equal(a->name, b->name);
+}
+
 /* Adds a line to the keys, unless they have it already. A file to which the keys are appended every day has many
  * lines, but few different ones. */
 static void add_line(struct saved_keys *keys, const struct saved_key *line, struct arena *arena)
 {
-    for (const struct saved_key *old = keys->items; old != NULL && old < keys->items + keys->count; old++)
-        if (old->replicas == line->replicas && old->node == line->node && has_key(old, line->key) &&
-            bytes_is_equal(old->name, line->name))
+    for (uint32_t i = 0; i < keys->count; i++)
+        if (is_same_line(&keys->items[i], line))
             return;
 
     if (keys->count == keys->capacity)
@@ -115,9 +120,9 @@ static enum err check_saved(const struct saved_keys *keys, uint64_t node, const 
         if (keys->items[i].node == node && has_key(&keys->items[i], key))
             return OK;
     return why_set(why, ERR_NOT_FOUND,
-                   "the key that signed for node %llu is not saved; if that node is new, add the output of "
+                   "the key that signed for node %" PRIu64 " is not saved; if that node is new, add the output of "
                    "'lethectl certificate keys'",
-                   (unsigned long long)node);
+                   node);
 }
 
 /* Returns whether one person may have the keys of both parts, because they were saved with the same name. A node
@@ -147,7 +152,8 @@ static uint32_t count_signers(const struct certificate *certificate, const struc
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         uint64_t same_signer = 0;
         for (uint32_t k = 0; k < i; k++)
-            same_signer |= (uint64_t)is_same_signer(keys, &certificate->parts[i], &certificate->parts[k]) << k;
+            if (is_same_signer(keys, &certificate->parts[i], &certificate->parts[k]))
+                same_signer |= 1ull << k;
 
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
@@ -171,16 +177,17 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
         return OK;
 
     /* For the error, find the largest size of the cluster at which these signers were enough. */
-    unsigned long long most = keys->replicas, fewer = 0;
+    uint64_t most = keys->replicas, fewer = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)
             fewer = MAX(fewer, keys->items[i].replicas);
 
     if (fewer == 0)
-        return why_set(why, ERR_NOT_FOUND, "the cluster has had %llu replicas, and only %u signed", most, signers);
+        return why_set(why, ERR_NOT_FOUND, "the cluster has had %" PRIu64 " replicas, and only %u signed", most,
+                       signers);
     return why_set(why, ERR_NOT_FOUND,
-                   "the cluster has had %llu replicas, and only %u signed. That was enough while it had %llu: if you "
-                   "got the certificate at that time, use only the lines with REPLICAS %llu",
+                   "the cluster has had %" PRIu64 " replicas, and only %u signed. That was enough while it had %" PRIu64
+                   ": if you got the certificate at that time, use only the lines with REPLICAS %" PRIu64,
                    most, signers, fewer, fewer);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Verifies a certificate, by the steps of docs/guides/check-a-certificate.md that need no saved keys. Auditors check
  * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -26,8 +27,7 @@ static enum err check_signatures(const struct jvalue *document, const struct cer
         buf_clear(&text);
         document_append_member_text(document, jvalue_find(item, "member"), &text);
         if (!key_verify(part->public_key, buf_bytes(&text), part->signature))
-            err = why_set(why, ERR_BAD_FORMAT, "the signature of node %llu is not valid",
-                          (unsigned long long)part->statement.node);
+            err = why_set(why, ERR_BAD_FORMAT, "the signature of node %" PRIu64 " is not valid", part->statement.node);
     }
 
     buf_done(&text);
@@ -43,7 +43,7 @@ static enum err check_nodes_differ(const struct certificate *certificate, struct
         uint64_t node = certificate->parts[i].statement.node;
         for (uint32_t k = 0; k < i; k++)
             if (certificate->parts[k].statement.node == node)
-                return why_set(why, ERR_BAD_FORMAT, "node %llu is listed twice", (unsigned long long)node);
+                return why_set(why, ERR_BAD_FORMAT, "node %" PRIu64 " is listed twice", node);
     }
     return OK;
 }
@@ -65,8 +65,8 @@ static enum err add_slots(const struct certificate_statement *statement, struct 
         if (cover->first == NULL)
             cover->first = slot;
         if (!bytes_is_equal(slot->facts, cover->first->facts))
-            return why_set(why, ERR_BAD_FORMAT, "node %llu and another one state different things about slot %u",
-                           (unsigned long long)statement->node, slot->slot);
+            return why_set(why, ERR_BAD_FORMAT, "node %" PRIu64 " and another one state different things about slot %u",
+                           statement->node, slot->slot);
 
         cover->statements++;
         cover->voters = MAX(cover->voters, slot->voters);
