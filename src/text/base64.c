@@ -53,7 +53,9 @@ void base64_encode(struct bytes bytes, uint8_t *ret_text)
         return;
 
     /* One or two bytes are left. Pad them to four characters. */
-    uint32_t bits = (uint32_t)at[0] << 16 | (left == 2 ? (uint32_t)at[1] << 8 : 0);
+    uint32_t bits = (uint32_t)at[0] << 16;
+    if (left == 2)
+        bits |= (uint32_t)at[1] << 8;
     memcpy(ret_text, tables.pairs[bits >> 12], 2);
     ret_text[2] = left == 2 ? tables.pairs[bits & 4095][0] : '=';
     ret_text[3] = '=';
@@ -90,7 +92,8 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
         uint8_t a = values[at[0]], b = values[at[1]], c = rest == 3 ? values[at[2]] : 0;
         seen |= a | b | c;
         uint32_t bits = (uint32_t)a << 18 | (uint32_t)b << 12 | (uint32_t)c << 6;
-        if ((bits & (rest == 3 ? 0xffu : 0xffffu)) != 0)
+        uint32_t unused_bits = rest == 3 ? 0xffu : 0xffffu;
+        if ((bits & unused_bits) != 0)
             return false;
         *to++ = (uint8_t)(bits >> 16);
         if (rest == 3)

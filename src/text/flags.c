@@ -7,6 +7,7 @@
 #include "text/times.h"
 #include "text/words.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,11 +17,15 @@ enum err flag_list_add(struct flag_list *list, const char *text, struct why *why
 {
     while (*text != '\0') {
         size_t len = strcspn(text, ",");
-        if (len > 0 && list->count == FLAG_LIST_MAX)
-            return why_set(why, ERR_BAD_PARAMETER, "more than %d items", FLAG_LIST_MAX);
-        if (len > 0)
+        if (len > 0) { /* empty items are skipped */
+            if (list->count == FLAG_LIST_MAX)
+                return why_set(why, ERR_BAD_PARAMETER, "more than %d items", FLAG_LIST_MAX);
             list->items[list->count++] = alloc_string_len(text, len);
-        text += len + (text[len] == ',');
+        }
+
+        text += len;
+        if (*text == ',')
+            text++;
     }
     return OK;
 }
@@ -40,8 +45,7 @@ static enum err set_number(const struct flag *flag, const char *text, struct why
     if (!number_parse(bytes_of_string(text), INT64_MAX, &value))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be a whole number, not '%.60s'", flag->name, text);
     if (value < flag->min || value > max)
-        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu to %llu", flag->name,
-                       (unsigned long long)flag->min, (unsigned long long)max);
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %" PRIu64 " to %" PRIu64, flag->name, flag->min, max);
 
     *(uint64_t *)flag->target = value;
     return OK;
@@ -54,8 +58,8 @@ static enum err set_time(const struct flag *flag, const char *text, struct why *
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be a time like 250ms, 10s or 5m, not '%.60s'", flag->name,
                        text);
     if (flag->max != 0 && (ms < flag->min || ms > flag->max))
-        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu ms to %llu ms", flag->name,
-                       (unsigned long long)flag->min, (unsigned long long)flag->max);
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %" PRIu64 " ms to %" PRIu64 " ms", flag->name,
+                       flag->min, flag->max);
 
     *(uint64_t *)flag->target = ms;
     return OK;
@@ -115,10 +119,13 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
 {
     bool is_long = word.len > 2 && word.data[0] == '-' && word.data[1] == '-';
     bool is_short = word.len == 2 && word.data[0] == '-';
-    for (size_t i = 0; i < count; i++)
-        if ((is_long && is_name(flags[i].name, bytes_of(word.data + 2, word.len - 2))) ||
-            (is_short && word.data[1] == (uint8_t)flags[i].letter))
+
+    for (size_t i = 0; i < count; i++) {
+        if (is_long && is_name(flags[i].name, bytes_of(word.data + 2, word.len - 2)))
             return &flags[i];
+        if (is_short && word.data[1] == (uint8_t)flags[i].letter)
+            return &flags[i];
+    }
     return NULL;
 }
 
@@ -166,6 +173,46 @@ static bool may_repeat(const struct flag *flag)
     return flag->kind == FLAG_SWITCH || flag->kind == FLAG_LIST || flag->set != NULL || flag->last_wins;
 }
 
+/* Finds the value of a flag that was written without '='. `next` is the following argument, or NULL if there is none.
+ * Sets *ret_value to NULL for an optional value, and *ret_takes_next to whether `next` is the value. */
+static enum err find_value(const struct flag *flag, const char *next, const char **ret_value, bool *ret_takes_next,
+                           struct why *why)
+{
+    *ret_value = NULL;
+    *ret_takes_next = false;
+
+    if (flag->kind == FLAG_SWITCH) {
+        *ret_value = "true";
+        return OK;
+    }
+
+    if (flag->kind == FLAG_OPTIONAL_TIME) {
+        /* In `erase --wait 10s`, 10s would be an argument: the user whose messages are erased. */
+        if (next != NULL && is_time(next))
+            return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
+                           next, flag->name);
+        return OK;
+    }
+
+    if (next == NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
+    *ret_value = next;
+    *ret_takes_next = true;
+    return OK;
+}
+
+/* Stores the value of a flag, or passes it to the flag's `set`. value is NULL if an optional value was left out. */
+static enum err take_value(const struct flag *flag, const char *value, struct why *why)
+{
+    if (value != NULL && is_empty(flag, value) && flag->set == NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
+
+    enum err err = flag->set != NULL ? flag->set(flag, value, why) : set_value(flag, value, why);
+    if (err == OK && flag->is_given != NULL)
+        *flag->is_given = true;
+    return err;
+}
+
 /* Implements flags_parse. is_seen has one item for each flag, and records which flags were given. */
 static enum err parse_words(const struct flag *flags, size_t count, bool *is_seen, int argc, char *const *argv,
                             struct flag_words *words, struct why *why)
@@ -194,26 +241,20 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
             return why_set(why, ERR_BAD_PARAMETER, "--%s is given twice, but takes only one value", flag->name);
         is_seen[flag - flags] = true;
 
-        const char *value = word[len] == '=' ? word + len + 1 : NULL;
-        if (value == NULL && flag->kind == FLAG_SWITCH) {
-            value = "true";
-        } else if (value == NULL && flag->kind != FLAG_OPTIONAL_TIME) {
-            if (i + 1 >= argc)
-                return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
-            value = argv[++i];
-        } else if (value == NULL && i + 1 < argc && is_time(argv[i + 1])) {
-            /* In `erase --wait 10s`, 10s would be an argument: the user whose messages are erased. */
-            return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
-                           argv[i + 1], flag->name);
-        }
-
-        if (value != NULL && is_empty(flag, value) && flag->set == NULL)
-            return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
-        enum err err = flag->set != NULL ? flag->set(flag, value, why) : set_value(flag, value, why);
+        const char *value;
+        bool takes_next = false;
+        enum err err = OK;
+        if (word[len] == '=')
+            value = word + len + 1;
+        else
+            err = find_value(flag, i + 1 < argc ? argv[i + 1] : NULL, &value, &takes_next, why);
+        if (err == OK)
+            err = take_value(flag, value, why);
         if (err != OK)
             return err;
-        if (flag->is_given != NULL)
-            *flag->is_given = true;
+
+        if (takes_next)
+            i++;
     }
     return OK;
 }

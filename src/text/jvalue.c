@@ -40,9 +40,14 @@ static enum err fault(struct parser *p, const uint8_t *where, const char *what)
     return why_set(p->why, ERR_BAD_JSON, "%s at line %zu column %zu", what, line, (size_t)(where - line_start) + 1);
 }
 
+static bool is_space(uint8_t c)
+{
+    return c == ' ' || c == '\n' || c == '\r' || c == '\t';
+}
+
 static void skip_space(struct parser *p)
 {
-    while (p->at < p->end && (*p->at == ' ' || *p->at == '\n' || *p->at == '\r' || *p->at == '\t'))
+    while (p->at < p->end && is_space(*p->at))
         p->at++;
 }
 
@@ -142,9 +147,10 @@ static enum err read_escape(struct parser *p, uint8_t **to)
 static bool has_special(uint64_t word)
 {
     uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
-    return ((((quote - EACH_BYTE(1)) & ~quote) | ((backslash - EACH_BYTE(1)) & ~backslash) |
-             ((word - EACH_BYTE(0x20)) & ~word)) &
-            EACH_BYTE(0x80)) != 0;
+    uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
+    uint64_t backslashes = (backslash - EACH_BYTE(1)) & ~backslash;
+    uint64_t controls = (word - EACH_BYTE(0x20)) & ~word;
+    return ((quotes | backslashes | controls) & EACH_BYTE(0x80)) != 0;
 }
 
 /* Moves past plain characters, to a quote, a backslash, a control character or the end. */
@@ -179,8 +185,10 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
     uint8_t *out = NULL, *to = NULL;
     if (ret != NULL) {
         const uint8_t *quote = p->at;
-        while (quote < p->end && *quote != '"')
-            quote += *quote == '\\' && p->end - quote > 1 ? 2 : 1;
+        while (quote < p->end && *quote != '"') {
+            bool is_escape = *quote == '\\' && p->end - quote > 1;
+            quote += is_escape ? 2 : 1;
+        }
         out = arena_alloc(p->arena, (size_t)(quote - first) + 1);
         memcpy(out, first, (size_t)(p->at - first));
         to = out + (p->at - first);
@@ -227,12 +235,18 @@ static bool skip_digits(struct parser *p)
 static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *end)
 {
     bool is_negative = *at == '-';
-    at += is_negative;
-    uint64_t value = 0, limit = (uint64_t)INT64_MAX + is_negative;
-    for (; at < end; at++)
-        if (__builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value) ||
-            value > limit)
+    if (is_negative)
+        at++;
+    uint64_t limit = (uint64_t)INT64_MAX + is_negative; /* INT64_MIN is -(INT64_MAX + 1) */
+
+    uint64_t value = 0;
+    for (; at < end; at++) {
+        uint64_t digit = (uint64_t)(*at - '0');
+        if (__builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, digit, &value))
             return;
+        if (value > limit)
+            return;
+    }
 
     ret->is_integer = true;
     ret->integer = is_negative ? (int64_t)(0 - value) : (int64_t)value;
@@ -305,7 +319,8 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
         return parse_value(p, depth, NULL);
 
     /* The limit does not apply to trusted text (jvalue_parse). */
-    if (++p->values > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
+    p->values++;
+    if (p->values > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
         return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
 
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
@@ -378,7 +393,9 @@ static bool has_duplicate(struct bytes *keys, size_t count)
 /* Puts a key on the stack of the open objects, for the search for duplicates. */
 static enum err push_key(struct parser *p, struct bytes key)
 {
-    if (p->keys_count == JVALUE_MAX_MEMBERS * (p->node_depth > JVALUE_MAX_DEPTH ? 2u : 1u))
+    bool is_reply = p->node_depth > JVALUE_MAX_DEPTH; /* see jvalue_parse */
+    uint32_t keys_max = is_reply ? 2 * JVALUE_MAX_MEMBERS : JVALUE_MAX_MEMBERS;
+    if (p->keys_count == keys_max)
         return why_set(p->why, ERR_TOO_LARGE, "an object in the body has more than %d members", JVALUE_MAX_MEMBERS);
     p->keys = alloc_grow(p->keys, p->keys_count, &p->keys_capacity, sizeof(*p->keys));
     p->keys[p->keys_count++] = key;
@@ -446,6 +463,7 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
+    /* Only JVALUE_REPLY_DEPTH as node_depth allows deeper nesting. */
     if (depth > JVALUE_MAX_DEPTH && depth > p->node_depth)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);
 
@@ -517,13 +535,9 @@ static size_t string_end(struct bytes raw, size_t i)
 {
     /* A backslash hides the next character, which may be a quote. */
     for (i++; i < raw.len && raw.data[i] != '"'; i++)
-        i += raw.data[i] == '\\';
+        if (raw.data[i] == '\\')
+            i++;
     return i < raw.len ? i + 1 : raw.len;
-}
-
-static bool is_space(uint8_t c)
-{
-    return c == ' ' || c == '\n' || c == '\r' || c == '\t';
 }
 
 struct bytes jvalue_compact(struct bytes raw, struct arena *arena)

@@ -38,11 +38,12 @@ static void put_escape(struct buf *buf, uint8_t c)
  * caller checks again byte by byte, so false positives are harmless. */
 static bool has_special(uint64_t word)
 {
-    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
-    uint64_t rubout = word ^ EACH_BYTE(0x7f);
-    return ((((quote - EACH_BYTE(1)) & ~quote) | ((backslash - EACH_BYTE(1)) & ~backslash) |
-             ((rubout - EACH_BYTE(1)) & ~rubout) | ((word - EACH_BYTE(0x20)) & ~word)) &
-            EACH_BYTE(0x80)) != 0;
+    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\'), rubout = word ^ EACH_BYTE(0x7f);
+    uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
+    uint64_t backslashes = (backslash - EACH_BYTE(1)) & ~backslash;
+    uint64_t rubouts = (rubout - EACH_BYTE(1)) & ~rubout;
+    uint64_t controls = (word - EACH_BYTE(0x20)) & ~word;
+    return ((quotes | backslashes | rubouts | controls) & EACH_BYTE(0x80)) != 0;
 }
 
 /* Returns the number of leading bytes that need no escape. */

@@ -4,14 +4,20 @@
 
 bool number_parse(struct bytes text, uint64_t max, uint64_t *ret)
 {
-    if (text.len == 0 || text.len > 20 || (text.len > 1 && text.data[0] == '0'))
+    enum { DIGITS_MAX = 20 }; /* of UINT64_MAX */
+    if (text.len == 0 || text.len > DIGITS_MAX)
+        return false;
+    if (text.len > 1 && text.data[0] == '0')
         return false;
 
     uint64_t value = 0;
-    for (size_t i = 0; i < text.len; i++)
-        if (text.data[i] < '0' || text.data[i] > '9' || __builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(text.data[i] - '0'), &value))
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] < '0' || text.data[i] > '9')
             return false;
+        uint64_t digit = (uint64_t)(text.data[i] - '0');
+        if (__builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, digit, &value))
+            return false;
+    }
 
     if (value > max)
         return false;

@@ -11,7 +11,7 @@
 #define FIRST_MS 100000000000ull
 
 /* Parses exactly `count` digits at the offset `at`. Returns false if the text does not have them. */
-static bool digits(struct bytes text, size_t at, size_t count, uint32_t *ret)
+static bool read_digits(struct bytes text, size_t at, size_t count, uint32_t *ret)
 {
     if (text.len < at + count)
         return false;
@@ -53,7 +53,7 @@ static int64_t days_of(uint32_t year, uint32_t month, uint32_t day)
 
 /* Reads an optional fraction of a second at *at, and moves *at past it. Digits after the third are ignored. Returns
  * false if a point has no digit after it. */
-static bool fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
+static bool read_fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
 {
     *ret_ms = 0;
     if (*at >= text.len || text.data[*at] != '.')
@@ -70,7 +70,7 @@ static bool fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
 
 /* Reads the time zone, "Z" or "+hh:mm" or "-hh:mm", which must end the text. A space counts as '+', because URL
  * decoding turns '+' into a space. */
-static bool offset(struct bytes text, size_t at, int64_t *ret_ms)
+static bool read_zone(struct bytes text, size_t at, int64_t *ret_ms)
 {
     if (at + 1 == text.len && (text.data[at] | 0x20) == 'z') {
         *ret_ms = 0;
@@ -78,8 +78,11 @@ static bool offset(struct bytes text, size_t at, int64_t *ret_ms)
     }
 
     uint32_t hours, minutes;
-    if (at + 6 != text.len || text.data[at + 3] != ':' || !digits(text, at + 1, 2, &hours) ||
-        !digits(text, at + 4, 2, &minutes) || hours > 23 || minutes > 59)
+    if (text.len != at + sizeof("+hh:mm") - 1 || text.data[at + 3] != ':')
+        return false;
+    if (!read_digits(text, at + 1, 2, &hours) || !read_digits(text, at + 4, 2, &minutes))
+        return false;
+    if (hours > 23 || minutes > 59)
         return false;
 
     int64_t ms = ((int64_t)hours * 60 + minutes) * 60000;
@@ -97,26 +100,27 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
 {
     uint32_t year, month, day, hour, minute, second, ms;
     int64_t offset_ms;
-    if (!digits(text, 0, 4, &year) || !digits(text, 5, 2, &month) || !digits(text, 8, 2, &day) ||
-        !digits(text, 11, 2, &hour) || !digits(text, 14, 2, &minute) || !digits(text, 17, 2, &second))
+    if (!read_digits(text, 0, 4, &year) || !read_digits(text, 5, 2, &month) || !read_digits(text, 8, 2, &day) ||
+        !read_digits(text, 11, 2, &hour) || !read_digits(text, 14, 2, &minute) || !read_digits(text, 17, 2, &second))
         return false;
 
-    uint8_t between = text.data[10] | 0x20;
-    if (text.data[4] != '-' || text.data[7] != '-' || (between != 't' && between != ' ') || text.data[13] != ':' ||
-        text.data[16] != ':')
+    uint8_t between = text.data[10] | 0x20; /* in lower case */
+    if (between != 't' && between != ' ')
+        return false;
+    if (text.data[4] != '-' || text.data[7] != '-' || text.data[13] != ':' || text.data[16] != ':')
         return false;
 
-    /* Second 60 is a leap second. */
-    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month) || hour > 23 || minute > 59 ||
-        second > 60)
+    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
+        return false;
+    if (hour > 23 || minute > 59 || second > 60) /* second 60 is a leap second */
         return false;
 
-    size_t at = 19;
-    if (!fraction(text, &at, &ms) || at >= text.len || !offset(text, at, &offset_ms))
+    size_t at = sizeof("2026-01-01T00:00:00") - 1;
+    if (!read_fraction(text, &at, &ms) || at >= text.len || !read_zone(text, at, &offset_ms))
         return false;
 
-    int64_t value =
-        ((days_of(year, month, day) * 24 + hour) * 60 + minute) * 60000 + (int64_t)second * 1000 + ms - offset_ms;
+    int64_t minutes = (days_of(year, month, day) * 24 + hour) * 60 + minute;
+    int64_t value = minutes * 60000 + (int64_t)second * 1000 + ms - offset_ms;
     if (value < 0 || (uint64_t)value > LAST_MS)
         return false;
     *ret_ms = (uint64_t)value;
@@ -139,32 +143,45 @@ static struct bytes take_run(struct bytes *text, bool of_digits)
     return ret;
 }
 
-/* Consumes one term of a duration, such as "30m", from the start of *text. Units must descend: the unit must be
- * smaller than *unit_ms, and is stored there for the next term. */
-static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
+/* Returns the length of the unit with this name, or 0 if there is no such unit. */
+static uint64_t find_unit_ms(struct bytes name)
 {
     static const struct {
         const char *name;
         uint64_t ms;
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
 
-    uint64_t whole;
-    uint32_t thousandths;
-    size_t at = 0;
-    if (!number_parse(take_run(text, true), UINT64_MAX, &whole) || !fraction(*text, &at, &thousandths) ||
-        at > sizeof(".123") - 1)
-        return false;
-    *text = bytes_of(text->data + at, text->len - at);
+    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++)
+        if (bytes_is_equal(name, bytes_of_string(units[i].name)))
+            return units[i].ms;
+    return 0;
+}
 
-    struct bytes name = take_run(text, false);
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
-        if (!bytes_is_equal(name, bytes_of_string(units[i].name)) || units[i].ms >= *unit_ms)
-            continue;
-        *unit_ms = units[i].ms;
-        return thousandths * *unit_ms % 1000 == 0 && !__builtin_mul_overflow(whole, *unit_ms, ret_ms) &&
-               !__builtin_add_overflow(*ret_ms, thousandths * *unit_ms / 1000, ret_ms);
-    }
-    return false;
+/* Consumes one term of a duration, such as "30m", from the start of *text. Units must descend: the unit must be
+ * smaller than *unit_ms, and is stored there for the next term. */
+static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
+{
+    uint64_t whole;
+    if (!number_parse(take_run(text, true), UINT64_MAX, &whole))
+        return false;
+
+    /* A fraction may have at most three digits. */
+    uint32_t thousandths;
+    size_t fraction_len = 0;
+    if (!read_fraction(*text, &fraction_len, &thousandths) || fraction_len > sizeof(".123") - 1)
+        return false;
+    *text = bytes_of(text->data + fraction_len, text->len - fraction_len);
+
+    uint64_t this_unit_ms = find_unit_ms(take_run(text, false));
+    if (this_unit_ms == 0 || this_unit_ms >= *unit_ms)
+        return false;
+    *unit_ms = this_unit_ms;
+
+    uint64_t fraction_us = thousandths * this_unit_ms;
+    if (fraction_us % 1000 != 0) /* a part of a millisecond */
+        return false;
+    return !__builtin_mul_overflow(whole, this_unit_ms, ret_ms) &&
+           !__builtin_add_overflow(*ret_ms, fraction_us / 1000, ret_ms);
 }
 
 bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)

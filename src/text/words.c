@@ -25,24 +25,23 @@ bool words_has(const char *words, struct bytes word)
 
 size_t words_distance(struct bytes a, struct bytes b)
 {
-    size_t row[WORDS_MAX_BYTES + 1]; /* one row of the matrix */
     assert(b.len <= WORDS_MAX_BYTES);
 
     /* row[j] is the distance between the bytes of `a` so far and the first j bytes of b. */
+    size_t row[WORDS_MAX_BYTES + 1];
     for (size_t j = 0; j <= b.len; j++)
         row[j] = j;
 
     for (size_t i = 0; i < a.len; i++) {
-        size_t diagonal = row[0];
+        size_t diagonal = row[0]; /* the value that row[j] had before byte i */
         row[0] = i + 1;
         for (size_t j = 0; j < b.len; j++) {
-            size_t best = diagonal + (a.data[i] != b.data[j]);
+            size_t by_changing = diagonal + (a.data[i] != b.data[j]);
+            size_t by_inserting = row[j] + 1;
+            size_t by_removing = row[j + 1] + 1;
+
             diagonal = row[j + 1];
-            if (row[j] + 1 < best)
-                best = row[j] + 1;
-            if (diagonal + 1 < best)
-                best = diagonal + 1;
-            row[j + 1] = best;
+            row[j + 1] = MIN(by_changing, MIN(by_inserting, by_removing));
         }
     }
     return row[b.len];
@@ -51,17 +50,18 @@ size_t words_distance(struct bytes a, struct bytes b)
 struct bytes words_nearest(const char *words, struct bytes wrong)
 {
     struct bytes ret = BYTES_NONE;
-
-    /* Accept at most two edits, or a third of the length for a long name. */
-    size_t best = wrong.len / 3 < 2 ? 2 : wrong.len / 3;
     if (wrong.len > WORDS_MAX_BYTES)
         return ret;
 
+    /* Accept at most two edits, or a third of the length for a long name. Of equally near names, the first wins. */
+    size_t too_far = MAX(wrong.len / 3, (size_t)2) + 1;
     while (*words != '\0') {
         struct bytes word = next_word(&words);
         size_t distance = words_distance(wrong, word);
-        if (distance < word.len && (distance < best || (distance == best && ret.len == 0))) {
-            best = distance;
+
+        /* With as many edits as it has bytes, a short name could be made from anything. */
+        if (distance < too_far && distance < word.len) {
+            too_far = distance;
             ret = word;
         }
     }
