@@ -213,9 +213,10 @@ static void change_link(struct connection *connection)
     connection->link = NULL;
     close_connection(connection);
 
-    struct list *item = list_first(&unused[connection->target]);
-    if (item == NULL)
+    /* Take the link that was used last, because its buffers are still in the caches of both sides. */
+    if (list_is_empty(&unused[connection->target]))
         return;
+    struct list *item = unused[connection->target].previous;
     list_remove(item);
     connection->link = CONTAINER_OF(item, struct link, item);
     connection->link->user = connection;
