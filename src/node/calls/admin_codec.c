@@ -12,6 +12,8 @@
 #include "raft/raft.h"
 #include "wire/limits.h"
 
+/* The arguments that belong to the kind of the call. Commands and reads are no admin calls, so they are malformed
+ * here. */
 static void argument_fields(struct codec *codec, struct node_call *call)
 {
     switch (call->kind) {
@@ -54,13 +56,17 @@ static void request_fields(struct codec *codec, struct node_call *call)
     uint8_t kind = (uint8_t)call->kind;
     bool has_command = call->command != NULL;
     struct bytes command = has_command ? blob_bytes(call->command) : BYTES_NONE;
+
     codec_u8(codec, &kind, NODE_CALL_KINDS - 1);
     if (codec_is_reading(codec))
         call->kind = (enum node_call_kind)kind;
     argument_fields(codec, call);
+
     codec_bool(codec, &call->priv.is_part);
     codec_bool(codec, &has_command);
     codec_block(codec, &command, SIZE_MAX);
+
+    /* Copy the command only if the whole request is valid, so that the caller has nothing to free after an error. */
     if (codec_is_reading(codec))
         call->command = has_command && codec_is_done(codec) ? blob_copy(command) : NULL;
 }
@@ -97,6 +103,7 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
     codec_u8(codec, &slot->role, RAFT_LEADER);
     codec_u8(codec, &slot->state, REPLICA_STATES - 1);
+
     codec_bool(codec, &slot->holds);
     codec_bool(codec, &slot->has_counts);
     codec_bool(codec, &slot->amnesia);
@@ -105,10 +112,12 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
     codec_bool(codec, &slot->diverged);
     codec_bool(codec, &slot->undecided);
     codec_bool(codec, &slot->degraded);
+
     CODEC_NUMBERS(codec, &slot->leader, &slot->term, &slot->commit_index, &slot->applied_index, &slot->first_index,
                   &slot->last_index, &slot->log_count, &slot->log_bytes, &slot->delete_log_floor,
                   &slot->delete_log_count, &slot->channels, &slot->digest_index);
     codec_hash(codec, &slot->digest);
+
     codec_count(codec, &slot->replicas_count, ARRAY_LEN(slot->replicas));
     for (uint32_t i = 0; i < slot->replicas_count; i++)
         replica_fields(codec, &slot->replicas[i]);
@@ -128,12 +137,15 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
+
     codec_count(codec, &admin->held_by_count, ARRAY_LEN(admin->held_by));
     for (uint32_t i = 0; i < admin->held_by_count; i++)
         codec_u64(codec, &admin->held_by[i], WIRE_NODE_ID_MAX);
+
     codec_count(codec, &admin->items_count, ARRAY_LEN(admin->items));
     for (uint32_t i = 0; i < admin->items_count; i++)
         item_fields(codec, &admin->items[i]);
+
     codec_bool(codec, &admin->has_slot);
     if (admin->has_slot)
         slot_fields(codec, &admin->slot);
@@ -158,6 +170,7 @@ static struct node_admin *admin_decode(struct bytes bytes)
 
 /* ---- the result of a call of any kind -------------------------------------------------------- */
 
+/* Returns whether the result of a call of this kind is a struct node_admin, in call->admin. */
 static bool has_admin(enum node_call_kind kind)
 {
     return kind == NODE_CALL_COMPACT || kind == NODE_CALL_COLLECT || kind == NODE_CALL_REPLICAS ||

@@ -10,6 +10,7 @@
 #include "node/calls/state.h"
 #include "node/limits.h"
 
+/* Returns the current limit for commands in progress. */
 static uint64_t admission_window(const struct node *node)
 {
     return atomic_load_explicit(&node->calls->window, memory_order_relaxed);
@@ -25,6 +26,9 @@ bool admission_take(struct node *node, struct node_call *call)
     call->priv.is_admitted = call->kind == NODE_CALL_COMMAND;
     if (!call->priv.is_admitted)
         return true;
+
+    /* Count first, and undo that at the limit. So threads that come at the same time cannot exceed the limit
+     * together. */
     if (atomic_fetch_add(&node->calls->under_way, 1) < admission_window(node))
         return true;
     admission_release(node, call);
@@ -53,14 +57,18 @@ void admission_tick(struct node *node)
     struct calls *calls = node->calls;
     if (calls->answered == 0)
         return;
+
     uint64_t most = node->options.submit_max_commands;
     uint64_t least = MIN(most, NODE_ADMIT_MIN);
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
+
     bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     uint64_t part = calls->late * 2 > calls->answered ? 2 : 8;
     window = is_late ? window - window / part : window + window / 8 + 1;
+
     window = MIN(window, most);
     window = MAX(window, least);
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);
+
     calls->answered = calls->late = 0;
 }

@@ -45,11 +45,11 @@ void route_again(struct group *group, struct node_call *call);
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
 /* Restarts a call at the next tick, because this leader cannot carry it out yet. The call must have had no effect. Ends
- * it with err and text if it may not wait, or no longer (leaderless.c). */
+ * it with err and text if it may not wait, or has waited too long (leaderless.c). */
 void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text);
 void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
-/* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its log position
+/* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its position
  * in the log.
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
  *         and those of command_check and raft_propose */
@@ -59,6 +59,7 @@ void route_retry_all(struct node *node);
 /* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
 node_id route_successor(const struct group *group);
 void route_drain(struct node *node); /* transfers all leaderships to other nodes */
+/* Lets the waiting and forwarded calls of the slot follow its new leader. */
 void route_leader_changed(struct group *group);
 
 /* ---- waiter.c: open calls -------------------------------------------------------------------- */

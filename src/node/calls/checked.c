@@ -20,6 +20,7 @@ static const char *refusal_text(const struct group *group, enum err err)
     return "a row that it needs is damaged";
 }
 
+/* Ends a command whose rows could not be read. `found` is the error of that read. */
 static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *found)
 {
     struct why why;
@@ -32,9 +33,13 @@ static void refuse(struct group *group, struct node_call *call, enum err err, co
 bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
+
+    /* With other voters no check is needed, but a command must not overtake those that wait. */
     bool is_first = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
+
+    /* Without a prefetch, the rows were in memory, and err is the result of the check. */
     struct why why = {0};
     enum err err;
     call->priv.prefetch = reads_check(group, call->command, &err, &why);
@@ -44,6 +49,8 @@ bool checked_allows(struct group *group, struct node_call *call)
     }
     if (call->priv.prefetch == NULL && is_first)
         return true;
+
+    /* Wait for the prefetch, or only for the earlier commands. */
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&calls->unchecked, &call->priv.link);
     if (list_is_empty(&calls->checking))
@@ -65,6 +72,7 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
 {
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         return true;
+
     call->priv.prefetch = reads_fetch(group, read, arg);
     if (call->priv.prefetch == NULL)
         return true;
@@ -74,6 +82,7 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
 
 struct blob *checked_entry(struct group *group, struct node_call *call)
 {
+    /* After the last prefetch, read the rows on the loop, even if that blocks. */
     struct blob *withheld = NULL;
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         withheld = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
@@ -83,6 +92,7 @@ struct blob *checked_entry(struct group *group, struct node_call *call)
         wait_for_rows(group, call);
         return NULL;
     }
+
     return withheld != NULL ? withheld : blob_ref(call->command);
 }
 
@@ -92,6 +102,7 @@ void checked_forget(struct node_call *call)
     call->priv.prefetch = NULL;
 }
 
+/* Starts a call again whose prefetch has ended. */
 static void route_checked(struct group *group, struct node_call *call)
 {
     checked_forget(call);
@@ -101,6 +112,7 @@ static void route_checked(struct group *group, struct node_call *call)
     route_again(group, call);
 }
 
+/* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. */
 static void resume_checked(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {
@@ -109,12 +121,14 @@ static void resume_checked(struct group_calls *calls)
         enum err err = call->priv.prefetch == NULL ? OK : prefetch_result(call->priv.prefetch, &why);
         if (err == ERR_WOULD_WAIT)
             return;
+
         if (err != OK) {
             refuse(calls->group, call, err, &why);
             continue;
         }
         route_checked(calls->group, call);
     }
+
     list_remove(&calls->checking);
 }
 
@@ -122,6 +136,9 @@ void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->checking)
         resume_checked(CONTAINER_OF(item, struct group_calls, checking));
+
+    /* The other calls ignore the result of their prefetch. They meet an error again when they read the rows
+     * themselves. */
     LIST_EACH (item, &node->calls->fetching) {
         struct node_call *call = WAITER_OF(item);
         struct why why;

@@ -27,11 +27,13 @@ struct fan_part {
     bool is_member; /* `to` is a member of the slot, not a former replica */
 };
 
+/* Counts one part as ended. After the last one, ends the original call and frees the fan. */
 static void fan_release(struct fan *fan)
 {
     assert(fan->left > 0);
     if (--fan->left > 0)
         return;
+
     if (fan->on_all != NULL) {
         fan->on_all(fan->group, fan->call, fan->admin);
     } else {
@@ -62,10 +64,13 @@ static const char *skipped_reason_of(enum err err)
     return err_slug(err);
 }
 
+/* The on_done of a part: adds the node's answer, or the reason why there is none, to the result of the original
+ * call. */
 static void part_done(struct node_call *call, void *arg)
 {
     struct fan_part *part = arg;
     struct fan *fan = part->fan;
+
     struct node_admin_item item = {.unheard = true};
     if (call->err == OK && call->admin != NULL && call->admin->items_count > 0)
         item = call->admin->items[0];
@@ -73,11 +78,14 @@ static void part_done(struct node_call *call, void *arg)
         (void)snprintf(item.skipped_reason, sizeof(item.skipped_reason), "%s", skipped_reason_of(call->err));
     item.node = part->to;
     item.is_former = !part->is_member;
+
+    /* Every member gets an item. A former replica gets one only if it may still have the deleted messages. */
     if (part->is_member || (fan->room > 0 && take_former(fan, &item))) {
         assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
         fan->admin->items[fan->admin->items_count++] = item;
         fan->room -= !part->is_member;
     }
+
     free(call->admin);
     fan_release(fan);
     free(part);
@@ -91,6 +99,7 @@ static bool may_be_up(const struct group *group, node_id id)
     return peer != NULL && (group->role == RAFT_LEADER ? node_peer_is_up(group->node, id) : !peer->lost);
 }
 
+/* Starts the part of the call for the node `to`, which may be this node. */
 static void start_part(struct group *group, struct fan *fan, node_id to, bool is_member)
 {
     struct node *node = group->node;
@@ -99,6 +108,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
     part->fan = fan;
     part->to = to;
     part->is_member = is_member;
+
     struct node_call *call = &part->call;
     call->kind = fan->call->kind;
     call->slot = group->slot;
@@ -113,13 +123,17 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
         assert(call->kind == NODE_CALL_CHECK);
         call->check = fan->call->check;
     }
+
     /* Parts time out before the original call, so that it can still report the other members' answers. */
     call->deadline_ms =
         fan->call->deadline_ms > NODE_ADMIN_MARGIN_MS ? fan->call->deadline_ms - NODE_ADMIN_MARGIN_MS : 0;
     call->priv.started_us = node_now_us(node);
+
+    /* A member that does not answer must not delay the status of the others for long. */
     uint64_t soon_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
     if (call->kind == NODE_CALL_REPLICAS && soon_ms < call->deadline_ms)
         call->deadline_ms = soon_ms;
+
     call->on_done = part_done;
     call->arg = part;
     waiter_open(node, call);
@@ -138,16 +152,20 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->admin = alloc_zero(sizeof(*fan->admin));
     fan->left = 1;
     waiter_pend(group->node, call);
+
     node_id seen[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, seen);
     fan->room = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, seen[i], true);
+
+    /* To prove that a delete is purged, also ask the nodes that may have held the slot before. */
     bool is_about_delete = call->kind == NODE_CALL_REPLICAS && call->replicas.delete_index != 0;
     for (uint32_t i = 0; is_about_delete && i < group->node->peers_count; i++) {
         node_id id = group->node->peers[i].member.id;
         if (!wire_ids_have(seen, count, id) && group->node->may_be_former_replica(group, id))
             start_part(group, fan, id, false);
     }
+
     fan_release(fan);
 }

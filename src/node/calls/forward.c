@@ -32,6 +32,8 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     struct node *node = group->node;
     if (call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
         return false;
+
+    /* A command is sent as it is. Other calls are encoded into `body`. */
     struct buf body = BUF_INIT;
     uint64_t left_ms = call->deadline_ms - node->now_ms;
     bool is_command = call->kind == NODE_CALL_COMMAND;
@@ -43,6 +45,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
         kind = CALL_ADMIN;
         admin_encode_request(&body, call);
     }
+
     struct call_request request = {.id = ++node->calls->last_request_id,
                                    .kind = kind,
                                    .hops = (uint8_t)(call->priv.hops + 1),
@@ -55,6 +58,8 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     buf_done(&body);
     if (!did_send)
         return false;
+
+    /* Wait for the response, which node_receive_response finds by the id of the request. */
     call->priv.hops++;
     call->priv.id = request.id;
     call->priv.forwarded_to = to;
@@ -121,13 +126,18 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     struct node_call *call = map_find_u64(node->calls->forwarded_by_id, response->id);
     if (call == NULL || call->priv.forwarded_to != from)
         return; /* the call has ended, or another node was asked */
+
     if (call->kind == NODE_CALL_READ) {
         query_response(node_group(node, call->slot), call, response);
         return;
     }
+
     enum err err = response->err;
-    /* Other calls are for one node, and no other may answer in its place. */
+    /* Only a call for the slot's leader can be routed again. A job request or a part of a fan_out is for one node,
+     * and no other may answer in its place. */
     bool is_leaders = call->kind != NODE_CALL_JOB && !call->priv.is_part;
+
+    /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
         forward_forget(node, call);
@@ -135,6 +145,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
         if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
     }
+
+    /* If the refusal is only temporary, let the call wait for the next leader. */
     bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
     bool starts_or_stops = err == ERR_STARTING || err == ERR_DRAINING;
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
@@ -146,12 +158,15 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
     if (is_leaders && starts_or_stops)
         err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
+
+    /* The response is final: end the call with its result. */
     call->served_by = response->served_by;
     call->applied_index = response->applied_index;
     if (err == OK && call->kind == NODE_CALL_TRANSFER)
         call->transfer.to = response->leader; /* the new leader */
     if (err == OK && !admin_decode_result(response->result, call))
         err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
+
     char text[256];
     size_t len = response->text.len < sizeof(text) ? response->text.len : sizeof(text) - 1;
     if (len > 0)
@@ -162,6 +177,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
 
 /* ---- requests from other nodes --------------------------------------------------------------- */
 
+/* A call that this node carries out for another node, which has sent the request with this id. */
 struct remote {
     struct node_call call;
     struct node *node;
@@ -182,6 +198,7 @@ static void remote_answer(struct node *node, node_id to, uint64_t id, const stru
                                      .applied_index = call->applied_index,
                                      .text = call->err == OK ? BYTES_NONE : bytes_of_string(call->why.text),
                                      .result = buf_bytes(&encoded)};
+
     /* If the response cannot be sent, the other node ends its call at the deadline or when the link breaks. */
     if (!node->world.send_response(node->world.arg, to, &response))
         STAT_ADD(node, packets_dropped_total, 1);
@@ -197,6 +214,7 @@ static void remote_log(const struct remote *remote)
                     call->kind == NODE_CALL_COMPACT || call->kind == NODE_CALL_COLLECT ||
                     call->kind == NODE_CALL_MEMBER;
     bool is_fault = err_kind(call->err) == ERR_KIND_BROKEN;
+
     if (is_fault) {
         log_every(100, LOG_LEVEL_ERROR, "node", "a call from another node failed",
                   "slot=%u peer=%" PRIu64 " code=%s why=%s " ORIGIN_FIELDS, call->slot, remote->from,
@@ -210,6 +228,7 @@ static void remote_log(const struct remote *remote)
     }
 }
 
+/* Copies the ids of the client's request, so that the log lines of both nodes have them. */
 static void remote_origin(struct remote *remote, const struct call_request *request)
 {
     /* call_decode_request has checked the lengths. */
@@ -221,6 +240,7 @@ static void remote_origin(struct remote *remote, const struct call_request *requ
     remote->call.trace_id = remote->trace_id;
 }
 
+/* The on_done of a call from another node: sends the response, and frees the call. */
 static void remote_done(struct node_call *call, void *arg)
 {
     struct remote *remote = arg;
@@ -243,10 +263,12 @@ static bool remote_read(struct node *node, const struct call_request *request, s
             return false;
         if (err != OK)
             return false;
+
         call->kind = NODE_CALL_COMMAND;
         call->command = blob_copy(request->body);
         return true;
     }
+
     return admin_decode_request(request->body, call);
 }
 
@@ -255,6 +277,7 @@ node_id forward_sender(const struct node *node, const struct node_call *call)
     return call->on_done == remote_done ? ((const struct remote *)call->arg)->from : node->options.id;
 }
 
+/* Returns whether the request is a NODE_CALL_ANNOUNCE, which has a member table. */
 static bool is_announcement(const struct call_request *request)
 {
     struct node_call call = {0};
@@ -278,6 +301,7 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
         refuse(node, from, request, ERR_NO_LEADER); /* a new member then retries */
         return;
     }
+
     if (request->kind == CALL_QUERY) {
         query_receive(node, from, request);
         return;
@@ -286,6 +310,7 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
         refuse(node, from, request, ERR_NOT_SUPPORTED);
         return;
     }
+
     struct remote *remote = alloc_zero(sizeof(*remote));
     struct node_call *call = &remote->call;
     *remote = (struct remote){.node = node, .from = from, .id = request->id};
@@ -296,6 +321,8 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     call->on_done = remote_done;
     call->arg = remote;
     remote_origin(remote, request);
+
+    /* After a successful start, remote_done sends the response. After an error, on_done is not called. */
     struct why why = {0};
     enum err err = remote_read(node, request, call) ? node_submit(node, call, &why)
                                                     : why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));

@@ -17,12 +17,15 @@ static bool is_between_leaders(const struct group *group)
     const struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
+
     if (status.leader != 0 && status.leader != group->leader)
         return true; /* group->leader will be updated in this turn */
     if (status.role == RAFT_LEADER)
         return status.transferring;
     if (status.leader != 0 && status.leader != node->options.id)
         return false;
+
+    /* The core knows no leader. The group may still have the last one, or has lost it at leader_since_ms. */
     return group->leader != 0 ||
            (group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS);
 }
@@ -34,12 +37,14 @@ static bool wait_longer(struct group *group, struct node_call *call)
     /* A waiting call may be refused later, so its command must not be in the log */
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
+
     if (call->priv.wait_until_ms == 0)
         call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
     if (call->priv.is_remote || node->is_ending || call->priv.wait_until_ms <= node->now_ms ||
         node->calls->leaderless_count >= NODE_LEADERLESS_MAX) {
         return false;
     }
+
     call->priv.stage = WAITER_LEADERLESS;
     node->calls->leaderless_count++;
     list_append(&group->calls->leaderless, &call->priv.link);
@@ -60,6 +65,8 @@ bool leaderless_refused(struct group *group, struct node_call *call)
 void leaderless_retry(struct group *group)
 {
     struct node *node = group->node;
+
+    /* Move the calls to another list first, because a restarted call may begin to wait again. */
     struct list again;
     list_init(&again);
     for (struct list *item = list_first(&group->calls->leaderless); item != NULL;
@@ -67,6 +74,7 @@ void leaderless_retry(struct group *group)
         list_remove(item);
         list_append(&again, item);
     }
+
     for (struct list *item = list_first(&again); item != NULL; item = list_first(&again)) {
         struct node_call *call = WAITER_OF(item);
         assert(call->priv.stage == WAITER_LEADERLESS && node->calls->leaderless_count > 0);

@@ -35,6 +35,7 @@ static void refuse(struct group *group, struct node_call *call, enum err err, co
     waiter_finish(group->node, call, err, text);
 }
 
+/* Sends the read to the node `to`. Returns false if nothing was sent. */
 static bool ask(struct group *group, struct node_call *call, node_id to)
 {
     call->priv.asked_ms = group->node->now_ms;
@@ -49,11 +50,13 @@ static bool ask_member(struct group *group, struct node_call *call)
     node_id first = group_route(group);
     if (first != 0 && first != call->priv.avoided && ask(group, call, first))
         return true;
+
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
         if (id == node->options.id || id == first || id == call->priv.avoided)
             continue;
+
         /* Test only whether the link broke (`lost`), not node_peer_is_up: followers seldom exchange packets, so a
          * silent peer may be up. */
         const struct peer *peer = node_find_peer(node, id);
@@ -80,6 +83,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
         (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask %s%s",
                        (unsigned)group->node->options.id, group->slot, other, outcome);
     }
+
     refuse(group, call, err, text);
 }
 
@@ -87,8 +91,10 @@ void query_elsewhere(struct group *group, struct node_call *call)
 {
     node_id to = group_route(group);
     list_remove(&call->priv.link);
-    /* A new node must not forward reads before it knows the history id, which the positions and cursors of clients contain. It can
-     * learn the leaders earlier than that. */
+
+    /* Some reads cannot be forwarded: a local read, a read without queries, and any read on a new node that does not
+     * know the history id yet. The positions and cursors of clients contain that id, and a node can learn the
+     * leaders before it. */
     if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0)
         refuse_unready(group, call, ERR_UNREADY, "");
     else if (call->read.queries_count == 0)
@@ -122,9 +128,12 @@ void query_lost(struct group *group, struct node_call *call, const char *text)
     take_back(node, call);
     if (ask_member(group, call))
         return;
+
+    /* No other member can be asked. Wait for the next leader, which may be the node that has just failed. */
     call->priv.avoided = 0;
     if (leaderless_refused(group, call))
         return;
+
     char outcome[160];
     (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)from, text);
     refuse_unready(group, call, ERR_UNREADY, outcome);
@@ -134,8 +143,11 @@ void query_leader_changed(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     node_id leader = group_route(group);
+
+    /* Keep the last of the QUERY_HOPS_MAX attempts for the case that the node that was asked fails. */
     if (leader == 0 || leader == call->priv.forwarded_to || call->priv.hops >= QUERY_HOPS_MAX - 1)
         return; /* the node that was asked may still answer */
+
     node_id before = call->priv.forwarded_to;
     take_back(node, call);
     if (!ask(group, call, leader)) {
@@ -164,6 +176,7 @@ static bool read_head(struct reader *reader, const struct node_call *call, uint6
     return reader_varint(reader) == call->read.queries_count && !reader->failed;
 }
 
+/* Ends a read with the answers that another node has sent. node_answer decodes them later. */
 static void query_answered(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct reader reader = reader_of(response->result);
@@ -171,6 +184,7 @@ static void query_answered(struct group *group, struct node_call *call, const st
         query_lost(group, call, "its answer is malformed");
         return;
     }
+
     call->answer = blob_copy(response->result);
     call->served_by = response->served_by;
     call->applied_index = response->applied_index;
@@ -186,16 +200,21 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     (void)snprintf(text, sizeof(text), "%.*s", (int)response->text.len,
                    response->text.len == 0 ? "" : (const char *)response->text.data);
     const char *said = text[0] == '\0' ? err_sentence(err) : text;
+
     if (err == OK) {
         query_answered(group, call, response);
         return;
     }
+
+    /* These errors concern only the node that was asked, so another member may be able to answer. */
     if (err == ERR_NOT_LEADER || err == ERR_UNREADY || err == ERR_DRAINING || err == ERR_STARTING ||
         err == ERR_NOT_SUPPORTED || err == ERR_TRANSFERRING || err == ERR_OUTCOME_UNKNOWN ||
         err_kind(err) == ERR_KIND_BROKEN) {
         query_lost(group, call, said);
         return;
     }
+
+    /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
         take_back(node, call);
         call->priv.avoided = 0;
@@ -222,6 +241,8 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
     assert(call->err == OK && at < call->read.queries_count);
     if (call->answer == NULL)
         return node_ask(node, &call->read.queries[at], arena, ret, why);
+
+    /* Another node did the read. Its response has one block for each query: skip to the block `at`. */
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t staleness_ms;
     bool is_sound = read_head(&reader, call, &staleness_ms);
@@ -230,12 +251,14 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
         block = reader_block(&reader);
         is_sound = !reader.failed;
     }
+
     const struct msg_query *query = &call->read.queries[at];
     is_sound = is_sound && msg_decode_answer(block, query->kind, arena, ret, NULL) == OK;
     if (!is_sound || !fits_query(ret, query)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }
+
     if (ret->err != OK)
         return why_set(why, ret->err, "%.*s", (int)ret->text.len, (const char *)ret->text.data);
     return OK;
@@ -243,6 +266,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
 
 /* ---- requests from other nodes --------------------------------------------------------------- */
 
+/* A read that this node carries out for another node, which has sent the request with this id. */
 struct asked {
     struct node_background_job job;
     struct node_call call;
@@ -260,6 +284,7 @@ static void asked_free(struct asked *asked)
 {
     asked->node->calls->queries_open--;
     asked->node->calls->queries_bytes -= asked->body->len;
+
     blob_unref(asked->call.answer);
     blob_unref(asked->body);
     arena_done(&asked->arena);
@@ -279,6 +304,7 @@ static void respond(struct node *node, node_id to, const struct call_response *r
     (void)node->world.send_response(node->world.arg, to, &busy);
 }
 
+/* Sends the response, with `result` or with asked->err, and frees `asked`. */
 static void asked_respond(struct asked *asked, struct bytes result)
 {
     const struct node_call *call = &asked->call;
@@ -301,9 +327,12 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     struct msg_answer answer;
     struct buf block = BUF_INIT;
     arena_init(&scratch);
+
+    /* If this replica or its disk is at fault, the whole request fails, so that the other node asks elsewhere. */
     enum err err = node_ask(asked->node, query, &scratch, &answer, &asked->why);
     bool is_refusal = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
     err = is_refusal ? err : OK; /* other errors are encoded as the query's answer */
+
     if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
     if (err == OK && asked->encoded.len + block.len + 10 > max) {
@@ -314,6 +343,7 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     }
     if (err == OK)
         buf_put_block(&asked->encoded, buf_bytes(&block));
+
     arena_done(&scratch);
     buf_done(&block);
     return err;
@@ -324,10 +354,13 @@ static void asked_run(struct node_background_job *job)
 {
     struct asked *asked = CONTAINER_OF(job, struct asked, job);
     const struct node_call *call = &asked->call;
+
+    /* The job may have waited for a read thread so long that the other node has given up. */
     if (node_now_us(asked->node) / 1000 >= call->deadline_ms) {
         asked->err = why_set(&asked->why, ERR_BUSY, "too many reads for other nodes are waiting");
         return;
     }
+
     size_t max = call_max_body_bytes() - ANSWER_HEAD_BYTES;
     buf_put_varint(&asked->encoded, call->read.staleness_ms);
     buf_put_varint(&asked->encoded, call->read.queries_count);
@@ -358,6 +391,7 @@ static void asked_may_read(struct node_call *call, void *arg)
         asked_respond(asked, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
         return;
     }
+
     asked->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_READ, .run = asked_run, .done = asked_done, .forget = asked_forget};
     background_submit(asked->node, &asked->job);
@@ -371,9 +405,12 @@ static enum err asked_read(struct asked *asked, slot_id slot, struct why *why)
     struct reader reader = reader_of(body);
     uint8_t consistency = reader_u8(&reader);
     call->read.min_index = reader_varint(&reader);
+
+    /* A local read is never forwarded. */
     if (reader.failed || consistency >= NODE_LOCAL || slot >= asked->node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "malformed read request");
     call->read.consistency = (enum node_consistency)consistency;
+
     struct bytes left = bytes_of(reader.at, reader_left(&reader));
     enum err err = msg_decode_queries(left, &asked->arena, &call->read.queries, &call->read.queries_count, why);
     for (uint32_t i = 0; err == OK && i < call->read.queries_count; i++)
@@ -392,6 +429,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
                                         .text = bytes_of_string("too many reads for other nodes are open")});
         return;
     }
+
     struct asked *asked = alloc_zero(sizeof(*asked));
     asked->node = node;
     asked->from = from;
@@ -401,6 +439,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     buf_init(&asked->encoded);
     node->calls->queries_open++;
     node->calls->queries_bytes += asked->body->len;
+
     struct node_call *call = &asked->call;
     call->kind = NODE_CALL_READ;
     call->slot = request->slot;
@@ -409,6 +448,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     call->priv.is_remote = true;
     call->on_done = asked_may_read;
     call->arg = asked;
+
     enum err err = asked_read(asked, request->slot, &asked->why);
     if (err == OK)
         err = node_submit(node, call, &asked->why);

@@ -20,12 +20,15 @@ void read_publish_current(struct node *node)
 {
     uint64_t tick_ms = node->options.tick_ms;
     uint64_t limit_ms = MAX(CURRENT_MS, CURRENT_TICKS * tick_ms);
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct raft_status status;
         raft_status(group->raft, &status);
         if (status.stale_ticks >= limit_ms / tick_ms)
             continue;
+
+        /* The result is a time of world.boot_ms, which also advances while the machine is suspended. */
         uint64_t now_ms = node->now_ms + node->suspended_ms;
         atomic_store(&group->current_until_ms, now_ms + limit_ms - status.stale_ticks * tick_ms);
     }
@@ -49,10 +52,13 @@ static void read_end(struct group *group, struct node_call *call)
 static void read_wait(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
+
+    /* After a restore, all reads wait until the messages that have expired since the backup are deleted. */
     if (!replica_may(group, REPLICA_READ) || (call->priv.index <= group->applied && !group->is_restored)) {
         read_end(group, call);
         return;
     }
+
     call->priv.stage = WAITER_APPLYING;
     waiter_add(&group->calls->reads_waiting, call);
 }
@@ -74,6 +80,7 @@ static void read_confirm(struct group *group, struct node_call *call)
         list_append(&group->node->calls->asking, &group->calls->asking);
 }
 
+/* Carries out a read with the consistency NODE_LOCAL. */
 static void read_local(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -83,15 +90,19 @@ static void read_local(struct group *group, struct node_call *call)
         query_elsewhere(group, call);
         return;
     }
+
     set_staleness(group, call);
     if (call->read.max_staleness_ms != 0 && call->read.staleness_ms > call->read.max_staleness_ms) {
         waiter_finish(node, call, ERR_TOO_STALE, "this node's replica may be older than 'max_staleness'");
         return;
     }
+
+    /* A replica that is not current may have missed a delete, so the read must ask the leader after all. */
     if (!node_is_current(node, group->slot)) {
         read_confirm(group, call);
         return;
     }
+
     call->priv.index = call->read.min_index;
     read_wait(group, call);
 }
@@ -118,6 +129,7 @@ void read_start(struct group *group, struct node_call *call)
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
     STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* do not count a retry */
+
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
     } else if (group->state == REPLICA_HALTED) {
@@ -143,6 +155,7 @@ static void read_ask_group(struct group *group)
     struct node *node = group->node;
     uint64_t tag = ++node->calls->read_tag;
     enum err err = raft_read(group->raft, tag);
+
     for (struct list *item = list_first(&group->calls->reads_new); item != NULL;
          item = list_first(&group->calls->reads_new)) {
         struct node_call *call = WAITER_OF(item);
@@ -159,11 +172,14 @@ static void read_ask_group(struct group *group)
             waiter_finish(node, call, err == ERR_NOT_LEADER ? ERR_NO_LEADER : err, NULL);
             continue;
         }
+
+        /* Wait for the read index, which read_done brings with the same tag. */
         call->priv.id = tag;
         call->priv.stage = WAITER_ASKED;
         list_remove(item);
         list_append(&group->calls->reads_asked, item);
     }
+
     group_dirty(group);
 }
 
@@ -182,7 +198,9 @@ void read_done(struct group *group, const struct raft_read_done *done)
     struct list *item = group->calls->reads_asked.next;
     while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id < done->tag)
         item = item->next;
+
     while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id == done->tag) {
+        /* Advance first, because the call leaves the list. */
         struct node_call *call = WAITER_OF(item);
         item = item->next;
         list_remove(&call->priv.link);
@@ -191,6 +209,7 @@ void read_done(struct group *group, const struct raft_read_done *done)
                 waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
             continue;
         }
+
         call->priv.index = MAX(done->index, call->read.min_index);
         read_wait(group, call);
     }

@@ -27,6 +27,7 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
         group_keep_payload(group, payload);
         group_dirty(group);
     }
+
     blob_unref(payload);
     return err;
 }
@@ -39,6 +40,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
     if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
+
     enum err err = command_check(command, NULL); /* its names can come from stored rows */
     return err == OK ? propose(group, command_encode(command), ret_pos) : err;
 }
@@ -49,18 +51,21 @@ void route_postpone(struct group *group, struct node_call *call, enum err err, c
         waiter_finish(group->node, call, err, text);
 }
 
-/* Returns whether this leader has applied no entry beyond the log that it had at its start. Until then it may not know
- * the blocks and deletes that it knew before, and would not withhold their payloads. */
+/* Returns whether this leader has applied no entry beyond the log that it had at its start. Until it has, it may not
+ * know all blocked users and deletes that it knew before the restart. It would then let payloads into the log that
+ * must be withheld from it (msg_withhold). */
 static bool is_starting(const struct group *group)
 {
     return group->last_at_start > 0 && group->applied <= group->last_at_start;
 }
 
+/* Proposes the command of a call on the leader, or else refuses the call or makes it wait. */
 static void route_propose(struct group *group, struct node_call *call)
 {
     assert(group->role == RAFT_LEADER);
     assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
+
     /* Check the core's backlog too: a call that has timed out no longer counts in open_bytes, but its entry stays in
      * memory until it is applied. */
     if (node->calls->open_bytes > 4 * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
@@ -71,6 +76,7 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_BUSY, "the users of the running jobs take too much memory: retry later");
         return;
     }
+
     /* Only the leader refuses for lack of space. A follower with a full disk still forwards appends, because the
      * other nodes may have space. */
     if (space_refuses(group, blob_bytes(call->command))) {
@@ -79,6 +85,7 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_DISK_FULL, why.text);
         return;
     }
+
     if (group->is_undecided && command_stores(command_kind_of(blob_bytes(call->command)))) {
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return;
@@ -91,8 +98,11 @@ static void route_propose(struct group *group, struct node_call *call)
         route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
+
+    /* The only voter first checks the rows that the command needs (checked.c). */
     if (!checked_allows(group, call))
         return;
+
     /* Refuse a blocked user's edit early, so that its payload never reaches the log. Do so only after an entry of
      * this term is applied: until then, an unapplied entry may have lifted the block. */
     if (msg_edit_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
@@ -100,23 +110,30 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
         return;
     }
+
     if (!space_has_share(node)) {
         route_postpone(group, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
     }
+
+    /* Remove the payloads that must not reach the log. That may need a disk read, and the call is then started
+     * again. */
     struct blob *payload = checked_entry(group, call);
     if (payload == NULL)
         return;
+
     struct raft_pos pos;
     enum err err = propose(group, payload, &pos);
     if (err != OK) {
-        /* ERR_NOT_LEADER: the core has stepped down in this turn. */
+        /* The core may have stepped down in this turn, or be transferring the leadership. The call then waits for
+         * the next leader. */
         bool waits = err == ERR_NOT_LEADER ? leaderless_refused(group, call)
                                            : err == ERR_TRANSFERRING && leaderless_wait(group, call);
         if (!waits)
             waiter_finish(node, call, err, NULL);
         return;
     }
+
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);
@@ -133,6 +150,9 @@ void route_command(struct group *group, struct node_call *call)
                            "the leader does not know the time: see its alarm clock_unconfirmed");
         return;
     }
+
+    /* Another node leads, or none. Only a node with a replica takes part in elections, so only it waits for a
+     * leader. */
     node_id to = group_route(group);
     if (to == 0) {
         if (!atomic_load(&group->holds) || !leaderless_wait(group, call))
@@ -154,6 +174,7 @@ node_id route_successor(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+
     const struct raft_progress_status *best = NULL;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
@@ -174,6 +195,8 @@ void route_transfer(struct group *group, struct node_call *call)
             waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
         return;
     }
+
+    /* Choose the text of a refusal now, because transfer.to is about to be filled in. */
     const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up, "
                                                 "has not lost data, and has no slow disk"
                                               : "no other voter of this slot is up and has all entries";
@@ -183,6 +206,7 @@ void route_transfer(struct group *group, struct node_call *call)
         waiter_finish(node, call, OK, NULL);
         return;
     }
+
     /* Do not start a transfer to a node that is down, because the slot accepts no commands during a transfer. */
     enum err err =
         node_peer_is_up(node, call->transfer.to) ? raft_transfer(group->raft, call->transfer.to) : ERR_CONFLICT;
@@ -191,6 +215,8 @@ void route_transfer(struct group *group, struct node_call *call)
         waiter_finish(node, call, is_unfit ? ERR_CONFLICT : err, is_unfit ? text : NULL);
         return;
     }
+
+    /* The call ends when the target leads (end_transfers), or at its deadline. */
     call->priv.stage = WAITER_TRANSFER;
     list_append(&group->calls->transfers, &call->priv.link);
     group_dirty(group);
@@ -205,8 +231,11 @@ void route_retry_all(struct node *node)
 bool route_to_leader(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* Ask the core too: it may have stepped down in this turn, and group->role follows only in ready.c. */
     if (group->role == RAFT_LEADER && raft_role(group->raft) == RAFT_LEADER)
         return false;
+
     node_id to = group_route(group);
     if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return true;
@@ -215,6 +244,7 @@ bool route_to_leader(struct group *group, struct node_call *call)
     return true;
 }
 
+/* Ends the transfers whose target has become the leader. */
 static void end_transfers(struct group *group)
 {
     LIST_EACH (item, &group->calls->transfers) {
@@ -242,6 +272,8 @@ void route_drain(struct node *node)
         if (to != 0 && raft_transfer(group->raft, to) == OK)
             group_dirty(group);
     }
+
+    /* Tell the cores that this node does not want to lead again. */
     disk_report(node);
 }
 
@@ -249,6 +281,7 @@ void route_call(struct node *node, struct node_call *call)
 {
     waiter_open(node, call);
     struct group *group = node_group(node, call->slot);
+
     if (node->is_ending) {
         waiter_finish(node, call, ERR_DRAINING, NULL);
         return;
@@ -257,6 +290,7 @@ void route_call(struct node *node, struct node_call *call)
         waiter_finish(node, call, ERR_BUSY, "the deadline passed before the call started");
         return;
     }
+
     route_again(group, call);
 }
 

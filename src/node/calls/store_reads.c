@@ -27,8 +27,11 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
         atomic_store(&node->read_failed, true); /* the next turn stops the node */
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
+
     if (slot >= node->groups_count || err == ERR_DISK_FAILED)
         return err;
+
+    /* Damage is only reported as such for the only copy. Otherwise the client is sent to another node. */
     const struct group *group = &node->groups[slot];
     enum err rejection = node_rejection(node);
     if (rejection != OK)
@@ -44,6 +47,7 @@ static uint32_t slot_of(const struct node *node, struct channel channel)
     return channel_slot(channel, node->groups_count);
 }
 
+/* Returns the slot whose rows the query reads. */
 static uint32_t query_slot(const struct node *node, const struct msg_query *query)
 {
     switch ((enum msg_query_kind)query->kind) {
@@ -94,6 +98,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
                   struct why *why)
 {
     uint32_t slot = query_slot(node, query);
+
+    /* Complete a copy of the query with what only the node knows. */
     struct msg_query own_query = *query;
     /* Answer despite damaged rows only if this is the only copy. Otherwise fail, because another member may have the
      * rows intact. */
@@ -108,6 +114,7 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         own_query.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
         own_query.rules.now_ms = node_time_ms(node);
+
     enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
     if (store_would_have_waited()) { /* the query skipped rows that are not in memory; do not report them as damaged */
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
@@ -115,6 +122,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     }
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
+
+    /* The replica may have become unreadable during the read. The answer is then discarded. */
     struct why own = {.err = OK};
     enum err checked = check_read(node, slot, err, &own);
     if (checked != err) {
@@ -142,19 +151,23 @@ enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struc
         msg_snapshot_close(snapshot);
         return err;
     }
+
     memcpy(head->cluster_id, store_identity(node->store)->cluster_id, sizeof(head->cluster_id));
     head->slot_count = node->groups_count;
     head->index = msg_snapshot_info(snapshot)->applied.index;
     head->term = msg_snapshot_info(snapshot)->applied.term;
+
     mutex_lock(&node->view_lock);
     head->cluster = node->published_cluster;
     head->feature_level = node->published_level;
     mutex_unlock(&node->view_lock);
+
     *ret = snapshot;
     return OK;
 }
 
-/* The rows are from a snapshot of the store, so what happens to the replica meanwhile does not matter. */
+/* The rows of the backup come from a RocksDB snapshot. So after a successful read, it does not matter what has
+ * happened to the replica since the backup was opened. */
 enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot, struct bytes *ret_rows,
                             bool *ret_is_last, struct why *why)
 {

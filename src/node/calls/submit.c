@@ -9,6 +9,7 @@
 
 /* ---- starting, from any thread --------------------------------------------------------------- */
 
+/* Refuses a call that has not started: frees its command, and returns err. text NULL: the standard text of err. */
 static enum err refuse(struct node_call *call, enum err err, const char *text, struct why *why)
 {
     blob_unref(call->command);
@@ -44,11 +45,14 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
         return refuse(call, ERR_BAD_PARAMETER, NULL, why);
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_DRAINING, NULL, why);
+
+    /* A node that the cluster does not accept refuses all calls, with two exceptions. */
     enum err err = node_rejection(node);
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK; /* the announced member table may make this node a new member */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK; /* an operator lists and clears the alarms of all nodes through one of them */
+
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
@@ -64,10 +68,13 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
     enum err err = check(node, call, why);
     if (err != OK)
         return err;
+
     if (!admission_take(node, call)) {
         STAT_ADD(node, proposals_refused_total, 1);
         return refuse(call, ERR_QUEUE_FULL, "too many writes are under way at this node", why);
     }
+
+    /* After a successful push, the call belongs to the loop, and may have ended already. */
     call->priv.started_us = node_now_us(node);
     size_t bytes = sizeof(*call) + (call->command == NULL ? 0 : call->command->len);
     err = queue_push(node->calls->queue, call, bytes);
@@ -94,6 +101,7 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
     enum err err = check(node, call, why);
     if (err != OK)
         return err;
+
     call->priv.is_admitted = false;
     call->priv.started_us = node_now_us(node);
     route_call(node, call);
@@ -126,6 +134,8 @@ void calls_tick(struct node *node)
 
 void calls_end(struct node *node)
 {
+    /* Close the queue first, so that no call enters it after it is emptied. route_call refuses the calls that were
+     * in it. */
     queue_close(node->calls->queue);
     (void)calls_take(node);
     waiter_end_all(node);
@@ -178,11 +188,13 @@ void calls_new(struct node *node, call_handler *const *table)
         group_calls_init(&calls->groups[i], &node->groups[i]);
         node->groups[i].calls = &calls->groups[i];
     }
+
     calls->queue = queue_new(&(struct queue_options){.max_items = NODE_QUEUE_MAX_CALLS,
                                                      .max_bytes = node->options.submit_max_bytes,
                                                      .on_wake = node->world.wake,
                                                      .arg = node->world.arg});
     atomic_store(&calls->window, node->options.submit_max_commands);
+
     heap_init(&calls->deadlines);
     list_init(&calls->pending);
     list_init(&calls->checking);
@@ -190,6 +202,7 @@ void calls_new(struct node *node, call_handler *const *table)
     list_init(&calls->forwarded);
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();
+
     /* Put the start counter into the high bits of the request ids, so that a late response to an earlier process of
      * this node matches no request. */
     calls->last_request_id = store_identity(node->store)->boot << 32;

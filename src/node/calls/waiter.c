@@ -12,6 +12,7 @@ void waiter_open(struct node *node, struct node_call *call)
 {
     assert(call->on_done != NULL);
     assert(call->slot < node->groups_count);
+
     call->priv.stage = WAITER_NEW;
     list_init(&call->priv.link);
     heap_push(&node->calls->deadlines, &call->priv.deadline, call->deadline_ms);
@@ -29,6 +30,8 @@ void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms)
     heap_push(&node->calls->deadlines, &call->priv.deadline, by_ms);
 }
 
+/* Sets call->why. If there is no leader, the text also names the nodes that are down, unless it goes to another
+ * node. */
 static void explain(const struct node *node, struct node_call *call, enum err err, const char *text)
 {
     char down[64];
@@ -46,6 +49,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     assert(calls->open_count > 0);
     assert(call->command == NULL || calls->open_bytes >= call->command->len);
     assert(call->priv.stage != WAITER_LEADERLESS || calls->leaderless_count > 0);
+
+    /* Correct the results that would mislead the caller. */
     if (node->is_failed && err == OK) { /* the node has failed earlier in this turn */
         err = ERR_OUTCOME_UNKNOWN;
         text = "this node has failed and is about to stop";
@@ -54,6 +59,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         err = ERR_TOO_STALE;
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
     }
+
     heap_remove(&calls->deadlines, &call->priv.deadline);
     list_remove(&call->priv.link);
     if (call->priv.stage == WAITER_FORWARDED)
@@ -69,6 +75,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     }
     admission_note(node, call);
     admission_release(node, call);
+
     const struct group *group = &node->groups[call->slot];
     call->err = err;
     if (err != OK || call->served_by == 0) { /* otherwise the response of another node has set both fields */
@@ -82,18 +89,23 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         node_call_free_result(call);
         explain(node, call, err, text);
     }
+
     if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_GONE)
         STAT_ADD(node, outcome_unknown_total, 1);
     else if (err != OK && call->kind == NODE_CALL_COMMAND)
         STAT_ADD(node, proposals_refused_total, 1);
+
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish(node); /* so that the operator's next request sees the effects of this call */
     notifications_call_ended(node);
+
+    /* This comes last, because on_done may free the call. */
     call->on_done(call, call->arg);
 }
 
 void waiter_add(struct list *list, struct node_call *call)
 {
+    /* Search from the end, because a new call usually has the highest index. */
     struct list *before = list->previous;
     while (before != list && WAITER_OF(before)->priv.index > call->priv.index)
         before = before->previous;
@@ -104,6 +116,8 @@ void waiter_add(struct list *list, struct node_call *call)
 static void waiter_end(struct node *node, struct node_call *call, bool by_deadline)
 {
     const char *late = "the deadline passed";
+
+    /* A read has no effects, so its outcome is not unknown even if it was forwarded. */
     if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
         enum err late_err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
         if (by_deadline)
@@ -112,6 +126,7 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
             waiter_finish(node, call, ERR_DRAINING, NULL);
         return;
     }
+
     switch ((enum waiter_stage)call->priv.stage) {
     case WAITER_PROPOSED:
     case WAITER_FORWARDED:
@@ -139,6 +154,7 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
     }
 }
 
+/* Returns the open call with the earliest deadline, or NULL. */
 static struct node_call *soonest(const struct node *node)
 {
     struct heap_node *first = heap_peek(&node->calls->deadlines);
