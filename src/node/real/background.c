@@ -5,11 +5,13 @@
  * the thread. */
 #include "node/real/real.h"
 
+/* Waits for the next job. Returns NULL when the thread must end. */
 static struct node_background_job *background_wait(struct real_background *background)
 {
     mutex_lock(&background->lock);
     while (background->job == NULL && !background->is_stopped)
         cond_wait(&background->has_job, &background->lock);
+
     struct node_background_job *job = background->job;
     background->job = NULL;
     mutex_unlock(&background->lock);
@@ -48,6 +50,7 @@ void real_background_submit(struct real_background *background, struct node_back
 
 bool real_background_take_done(struct real_background *background)
 {
+    /* Load first, because that is cheaper than an exchange, and the loop asks every lane in each turn. */
     return atomic_load(&background->is_done) && atomic_exchange(&background->is_done, false);
 }
 
@@ -55,10 +58,12 @@ void real_background_stop(struct real_background *background)
 {
     if (!background->thread.is_started)
         return;
+
     mutex_lock(&background->lock);
     background->is_stopped = true;
     mutex_unlock(&background->lock);
     cond_signal(&background->has_job);
+
     thread_join(&background->thread);
     mutex_done(&background->lock);
     cond_done(&background->has_job);

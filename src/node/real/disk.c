@@ -31,19 +31,24 @@ static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
     uint64_t since_ms = atomic_load(&disk->here_since_ms);
+
+    /* The loop's thread may finish its part at this moment. The thread that resets here_since_ms continues the loop. */
     if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000 ||
         !atomic_compare_exchange_strong(&disk->here_since_ms, &since_ms, 0)) {
         return;
     }
+
     mutex_unlock(&disk->lock);
     disk->thread_until_ms = clock_mono_ms() + STALLED_FOR_MS;
     node_claim_loop(real->node);
     net_loop_stand_in(real->loop, &disk->is_back);
+
     mutex_lock(&disk->lock);
     disk->is_returned = true;
     cond_signal(&disk->has_job);
 }
 
+/* Waits for the next job, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
 static struct node_disk_job *disk_wait(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
@@ -51,6 +56,7 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
         cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
         stand_in(disk);
     }
+
     struct node_disk_job *job = disk->job;
     disk->job = NULL;
     mutex_unlock(&disk->lock);
@@ -81,11 +87,13 @@ static void take_back(struct real_disk *disk)
     struct real *real = disk->arg;
     atomic_store(&disk->is_back, true);
     net_loop_wake(real->loop);
+
     mutex_lock(&disk->lock);
     while (!disk->is_returned)
         cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
     disk->is_returned = false;
     mutex_unlock(&disk->lock);
+
     atomic_store(&disk->is_back, false);
     net_loop_resume(real->loop);
     node_claim_loop(real->node);
@@ -119,6 +127,7 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
         disk->here = job;
         return;
     }
+
     mutex_lock(&disk->lock);
     assert(disk->job == NULL);
     disk->job = job;
@@ -134,6 +143,7 @@ void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t t
     *excess_us = *excess_us + took_us > SHORT_US ? *excess_us + took_us - SHORT_US : 0;
     if (*excess_us <= EXCESS_MAX_US)
         return;
+
     *excess_us = 0;
     uint64_t until_ms = now_ms + (took_us > STALLED_US ? STALLED_FOR_MS : SLOW_FOR_MS);
     if (until_ms > disk->thread_until_ms)
@@ -146,11 +156,15 @@ bool real_disk_run_here(struct real_disk *disk, struct node *node)
     if (job == NULL)
         return false;
     disk->here = NULL;
+
     bool has_more = true;
     while (has_more) {
         enum node_disk_part part = node_disk_next(job);
         if (part != NODE_DISK_APPLY)
             node_notify_listener(node); /* wake clients first, so that they do not wait for an unrelated sync */
+
+        /* While here_since_ms is set, the disk thread may take over the loop. So this thread must not touch the
+         * state of the loop until it has reset that value. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->here_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
@@ -159,6 +173,7 @@ bool real_disk_run_here(struct real_disk *disk, struct node *node)
             take_back(disk);
             return true;
         }
+
         uint64_t now_us = clock_mono_us();
         real_disk_took(disk, part, now_us - began_us, now_us / 1000);
         if (node_disk_done(node, job))
@@ -178,10 +193,12 @@ void real_disk_stop(struct real_disk *disk)
 {
     if (!disk->thread.is_started)
         return;
+
     mutex_lock(&disk->lock);
     disk->is_stopped = true;
     mutex_unlock(&disk->lock);
     cond_signal(&disk->has_job);
+
     thread_join(&disk->thread);
     mutex_done(&disk->lock);
     cond_done(&disk->has_job);

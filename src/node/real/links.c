@@ -31,6 +31,7 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     enum err err = node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, true, why);
     if (err != OK)
         return err;
+
     struct row_peer row = {.incarnation = peer->incarnation, .boot = peer->boot};
     memcpy(row.nonce, peer->nonce, sizeof(row.nonce));
     struct store_batch *batch = store_batch_new(real->store);
@@ -57,6 +58,7 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
             "and start again; otherwise use 'lethed restore'",
             (unsigned)member->id);
     }
+
     member->incarnation = row.incarnation;
     member->boot = row.boot;
     member->has_nonce = true;
@@ -80,6 +82,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     struct call_response response;
     enum err err;
     real_watch_step(&real->watch);
+
     if (kind == FRAME_REQUEST) {
         err = call_decode_request(body, &request, why);
         if (err == OK)
@@ -251,6 +254,7 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
     *ret = (struct node_link_stats){0};
     if (real->net == NULL)
         return;
+
     struct net_status status;
     net_get_status(real->net, &status);
     ret->garbage = status.garbage;
@@ -258,6 +262,7 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
         ret->refused += status.refused_here[i];
     ret->certificates_refused = status.refused_here[NET_REFUSAL_CERTIFICATE];
     ret->certificate_expiry_s = status.certificate_expiry_s;
+
     for (uint32_t i = 0; i < status.peers_count; i++) {
         ret->sent_bytes += status.peers[i].sent_bytes;
         ret->received_bytes += status.peers[i].received_bytes;
@@ -280,9 +285,11 @@ static enum err links_members(struct real *real, const struct members *table, st
             .id = row->id, .is_removed = !members_is_live(row), .is_leaving = row->state == MEMBERS_LEAVING};
         memcpy(member->name, row->name, sizeof(member->name));
         (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
+
         enum err err = row->id == node_self(real->node) || member->is_removed ? OK : recall_peer(real, member, why);
         if (err != OK)
             return err;
+
         /* The table's incarnation takes precedence. The stored start counter and its nonce are valid only for the same
          * incarnation. */
         if (row->incarnation != 0) {
@@ -300,6 +307,7 @@ void links_set_members(void *arg, const struct members *table)
     struct real *real = arg;
     if (real->net == NULL)
         return;
+
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
     uint32_t count = 0;
     struct why why = {0};
@@ -315,10 +323,12 @@ void links_set_members(void *arg, const struct members *table)
 
 enum err links_start(struct real *real, const struct node_options *options, struct why *why)
 {
+    /* A node that is alone and has no address for peers needs no network. */
     if (options->listen[0] == 0 && options->members_count < 2)
         return OK;
     const struct store_identity *identity = store_identity(real->store);
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
+
     struct net_options net;
     net_options_init(&net);
     net.loop = real->loop;
@@ -337,20 +347,25 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.feature_level = options->feature_level;
     net.software = LETHE_VERSION;
     net.zone = options->zone;
+
     /* The largest packet must fit. */
     net.bulk_max_bytes = MAX(options->buffer_bytes, (uint64_t)COMMAND_MAX_BYTES * 3 / 2);
+
     for (uint32_t i = 0; i < options->members_count; i++)
         if (strcmp(options->members[i].name, options->name) == 0)
             net.peer_address = options->members[i].address;
+
     net.members = members;
     enum err err = links_members(real, node_members(real->node), members, &net.members_count, why);
     if (err != OK) {
         free(members);
         return err;
     }
+
     const struct net_tls_files tls = {options->cluster_tls_authority, options->cluster_tls_certificate,
                                       options->cluster_tls_key, options->cluster_tls_revoked};
     net.tls = options->cluster_tls_certificate[0] != '\0' ? &tls : NULL;
+
     net.events = (struct net_events){.on_packet = on_packet,
                                      .on_frame = on_frame,
                                      .on_peer_learn = on_peer_learn,
@@ -362,6 +377,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
                                      .on_called = on_called,
                                      .on_blank = on_blank,
                                      .arg = real};
+
     err = net_start(&net, &real->net, why);
     free(members);
     return err;

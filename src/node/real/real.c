@@ -62,6 +62,7 @@ static void world_disk_submit(void *arg, struct node_disk_job *job)
     real_disk_submit(&real->disk, job);
 }
 
+/* Starts the thread of a background lane. Lanes are started in ascending order, and all read lanes share one name. */
 static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
@@ -84,6 +85,7 @@ static void world_background_submit(void *arg, struct node_background_job *job)
         node_background_abandon(real->node, job);
         return;
     }
+
     real->background_jobs[lane] = job;
     real_background_submit(&real->background[lane], job);
 }
@@ -95,6 +97,7 @@ static bool world_pause_us(void *arg, uint64_t us)
     return true;
 }
 
+/* Creates the ballast file with this size, or removes it if bytes is 0. */
 static enum err ballast_set(const char *path, uint64_t bytes, struct why *why)
 {
     return bytes == 0 ? file_remove_tree(path, why) : file_reserve(path, bytes, why);
@@ -172,12 +175,16 @@ static bool real_is_over(struct real *real)
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
     if (stop_at_ms == 0)
         return false;
+
+    /* Open calls may finish until the deadline of node_stop. Those that are still open then end with an error. */
     uint64_t now_ms = clock_mono_ms();
     if (real->calls_ended_ms == 0 && (node_is_drained(real->node) || now_ms >= stop_at_ms)) {
         node_end_calls(real->node);
         links_flush(real);
         real->calls_ended_ms = now_ms;
     }
+
+    /* Wait for the running jobs. Unless the node has failed, also wait for the writes that are still due. */
     bool has_background = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
         has_background |= real->background_jobs[i] != NULL;
@@ -185,9 +192,11 @@ static bool real_is_over(struct real *real)
         return false;
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
+
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
+/* Runs one iteration of the loop (net_on_turn). Returns the time by which it must run again, or 0 to end the loop. */
 static uint64_t real_turn(void *arg)
 {
     struct real *real = arg;
@@ -195,7 +204,10 @@ static uint64_t real_turn(void *arg)
         node_claim_loop(real->node);
         real->is_claimed = true;
     }
+
     real_watch_step(&real->watch);
+
+    /* Report the work that the other threads have finished. */
     struct node_disk_job *job = real->job;
     for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--)
         if (node_disk_done(real->node, job))
@@ -208,18 +220,23 @@ static uint64_t real_turn(void *arg)
             node_background_done(real->node, done);
         }
     }
+
     real_watch_step(&real->watch);
     node_turn(real->node);
     real_watch_step(&real->watch);
+
     /* Run a short disk job on this thread. The next turn follows at once, but the connections are read first, so
      * that one sync covers everything that has arrived during this job. */
     bool did_job = real_disk_run_here(&real->disk, real->node);
+
     bool is_over = real_is_over(real);
     node_notify_listener(real->node);
     if (is_over) {
         node_release_loop(real->node);
         return 0;
     }
+
+    /* Sleep until the node's next deadline, but wake up in time for the watchdog and for the next step of a stop. */
     uint64_t next_ms = did_job ? 0 : node_next_deadline_ms(real->node);
     uint64_t watch_ms = clock_mono_ms() + REAL_WATCH_MS;
     next_ms = MIN(watch_ms, next_ms);
@@ -228,9 +245,12 @@ static uint64_t real_turn(void *arg)
         uint64_t wanted_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
         next_ms = MIN(wanted_ms, next_ms);
     }
+
+    /* 0 would end the loop. 1 is a time in the past, so the next turn follows at once. */
     return next_ms == 0 ? 1 : next_ms;
 }
 
+/* Returns the path of a file in the data directory. The caller frees it. */
 static char *real_path(const struct node_options *options, const char *name)
 {
     struct buf path = BUF_INIT;
@@ -249,6 +269,7 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
     enum err err = file_size(real->ballast_path, &bytes, why);
     if (err == ERR_NOT_FOUND)
         return OK;
+
     boot->has_ballast = err == OK && bytes != 0 && bytes == options->disk_ballast_bytes;
     return err != OK || boot->has_ballast ? err : ballast_set(real->ballast_path, 0, why);
 }
@@ -259,16 +280,19 @@ static bool real_free_ballast(struct real *real, struct node_boot *boot)
     struct why why;
     if (!boot->has_ballast)
         return false;
+
     if (ballast_set(real->ballast_path, 0, &why) != OK) {
         log_error("node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
         return false;
     }
+
     log_warn("node", "the disk is full, the ballast file was removed to open the store");
     boot->has_ballast = false;
     boot->owes_ballast = true;
     return true;
 }
 
+/* Removes the store's unfinished files, and measures the free space again. */
 static enum err real_remove_leftovers(const char *data_dir, struct file_disk *ret_disk, struct why *why)
 {
     if (store_remove_leftovers(data_dir, why) != OK)
@@ -287,6 +311,7 @@ static enum err real_check_space(struct real *real, const struct node_options *o
         err = real_remove_leftovers(options->data_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_free_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
+
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) {
         return why_set(why, ERR_DISK_FULL,
                        "%" PRIu64 " bytes are free in '%s', a start needs %d: free some space and "
@@ -315,12 +340,14 @@ static struct real_memory real_divide_memory(const struct node_options *options)
     uint64_t bytes = MAX(options->memory_bytes, CONFIG_MEMORY_MIN_BYTES);
     struct real_memory ret = {.memtables = MIN(bytes / 2, (uint64_t)STORE_MEMTABLE_BYTES), .channels = bytes / 4};
     ret.blocks = bytes - ret.memtables - ret.channels;
+
     log_info("node", "memory for caches", "total_mib=%llu memtables_mib=%llu channels_mib=%llu blocks_mib=%llu",
              (unsigned long long)bytes >> 20, (unsigned long long)ret.memtables >> 20,
              (unsigned long long)ret.channels >> 20, (unsigned long long)ret.blocks >> 20);
     return ret;
 }
 
+/* Creates the data directory if necessary, and opens or creates the store in it. */
 static enum err real_open_store(struct real *real, const struct node_options *options, struct real_memory memory,
                                 struct node_boot *boot, struct why *why)
 {
@@ -329,10 +356,12 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.dir = options->data_dir;
     store.create = true;
     store.test_purge = true;
+
     /* Accept a damaged log only if other nodes can repair it. The stored member table decides that (has_peers);
      * 'cluster.members' is only the fallback, because it may name more or fewer nodes than the cluster has. */
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
+
     store.cluster_id = options->cluster_id;
     store.node_id = MAX(name_number(options->name), 1u); /* provisional, until the node joins a cluster */
     store.slot_count = options->slot_count;
@@ -340,19 +369,25 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.block_cache_bytes = memory.blocks;
     store.memtable_bytes = memory.memtables;
     store.max_background_jobs = options->store_threads;
+
     enum err err = file_make_dirs(options->data_dir, 0750, why);
     if (err != OK)
         return err;
     real_check_access(options->data_dir);
+
+    /* On a full disk, the ballast file is given up to make room: before the store is opened, or after that has
+     * failed. */
     real->ballast_path = real_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
     if (err == OK)
         err = real_check_space(real, options, boot, why);
     if (err != OK)
         return err;
+
     err = store_open(&store, &real->store, why);
     if (err == ERR_DISK_FULL && real_free_ballast(real, boot))
         err = store_open(&store, &real->store, why);
+
     if (err == OK && store_has_damaged_log(real->store))
         log_warn("node", "a part of the Raft log is damaged", "data_dir=%s", LOG_QUOTED(options->data_dir));
     if (err == OK && store_has_damaged_wal(real->store))
@@ -375,13 +410,16 @@ static void real_save_store(struct real *real)
 /* Frees everything. The loop has ended, or never started. */
 static void real_free(struct real *real)
 {
+    /* Stop the threads first, because their jobs use the node and the store. */
     real_watch_stop(&real->watch);
     real_disk_stop(&real->disk);
     for (unsigned i = 0; i < real->lanes_count; i++)
         real_background_stop(&real->background[i]);
+
     node_free(real->node);
     if (real->has_stopped && !atomic_load(&real->is_failed))
         real_save_store(real);
+
     net_stop(real->net);
     net_loop_free(real->loop);
     msg_free(real->msg);
@@ -392,6 +430,7 @@ static void real_free(struct real *real)
     free(real);
 }
 
+/* Starts the threads of all background lanes, but of the read lanes only the first. */
 static enum err real_start_background(struct real *real, struct why *why)
 {
     enum err err = OK;
@@ -400,7 +439,7 @@ static enum err real_start_background(struct real *real, struct why *why)
     return err;
 }
 
-/* Opens or creates the key with which this node signs certificates. Each data directory has its own key. */
+/* Opens or creates the key with which this node signs certificates of erasure. Each data directory has its own key. */
 static enum err real_open_key(struct real *real, const struct node_options *options, struct why *why)
 {
     char *path = real_path(options, "certificate-key.pem");
@@ -416,11 +455,13 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     struct why own;
     struct real_memory memory = real_divide_memory(options);
     (void)process_raise_file_limit(); /* each SST file stays open */
+
     enum err err = real_open_store(real, options, memory, &boot, &own);
     if (err == OK)
         err = real_open_key(real, options, &own);
     if (err == OK)
         err = net_loop_new(real_turn, real, &real->loop, &own);
+
     if (err == OK) {
         real->msg = msg_new(&(struct msg_options){
             .store = real->store, .slot_count = options->slot_count, .memory_bytes = memory.channels});
@@ -433,6 +474,8 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         real->alarms_path = real_path(options, "alarms");
         real_recall_alarms(real);
     }
+
+    /* Start the threads. The loop comes last, because it uses all the others. */
     if (err == OK) {
         err = real_disk_start(&real->disk, options->disk_jobs, world_wake, real);
         if (err != OK)
@@ -447,6 +490,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         err = links_start(real, options, &own);
     if (err == OK)
         err = net_loop_start(real->loop, "lethe-loop", &own);
+
     if (err != OK) {
         real_free(real);
         return why_set(why, err, "%s", own.text);
@@ -465,10 +509,13 @@ void node_stop(struct node *node, uint32_t timeout_ms)
 {
     if (node == NULL)
         return;
+
+    /* The loop ends by itself when the node is drained, or soon after this deadline (real_is_over). */
     struct real *real = node_world_arg(node);
     atomic_store(&real->stop_at_ms, clock_mono_ms() + timeout_ms);
     node_drain(node);
     net_loop_join(real->loop);
+
     real->has_stopped = true;
     real_free(real);
 }

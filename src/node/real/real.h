@@ -33,8 +33,8 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 
 /* ---- disk.c: the disk thread ----------------------------------------------------------------- */
 
-/* To save a thread switch, the loop's thread runs short disk jobs itself ("here"). If it hangs in such a job, the disk
- * thread runs the event loop until the loop's thread is back. */
+/* To save a thread switch, the loop's thread runs short disk jobs itself; in names, "here" means on that thread. If it
+ * hangs in such a job, the disk thread runs the event loop until the loop's thread is back. */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */

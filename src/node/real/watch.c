@@ -11,8 +11,10 @@ static void watch_run(void *arg)
 {
     struct real_watch *watch = arg;
     uint64_t before = 0, stalled_checks = 0;
+
     mutex_lock(&watch->lock);
     while (!watch->is_stopped) {
+        /* The counter is 0 until the loop has begun. That time does not count. */
         uint64_t steps = atomic_load(&watch->steps);
         stalled_checks = steps != 0 && steps == before ? stalled_checks + 1 : 0;
         before = steps;
@@ -38,10 +40,12 @@ void real_watch_stop(struct real_watch *watch)
 {
     if (!watch->thread.is_started)
         return;
+
     mutex_lock(&watch->lock);
     watch->is_stopped = true;
     mutex_unlock(&watch->lock);
     cond_signal(&watch->stopped);
+
     thread_join(&watch->thread);
     mutex_done(&watch->lock);
     cond_done(&watch->stopped);
