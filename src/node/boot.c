@@ -18,6 +18,7 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
+/* What has been read from the store for one slot. The arrays are owned; boot_raft passes them to the Raft core. */
 struct boot_run {
     struct raft_boot boot;
     struct raft_trail_run *trail;
@@ -32,11 +33,13 @@ struct boot_run {
     struct store_value value;
 };
 
+/* Sets why to "slot N: <what> at index N: <error>", and returns err. */
 static enum err boot_fault(slot_id slot, enum err err, const char *what, uint64_t index, struct why *why)
 {
     return why_set(why, err, "slot %u: %s at index %" PRIu64 ": %s", slot, what, index, err_sentence(err));
 }
 
+/* Reads the term of the log entry at `index`. The entry must exist, so a missing one counts as damage. */
 static enum err boot_term(struct node *node, slot_id slot, raft_index index, struct boot_run *run, raft_term *ret,
                           struct why *why)
 {
@@ -44,6 +47,7 @@ static enum err boot_term(struct node *node, slot_id slot, raft_index index, str
     enum err err = store_get_entry(node->store, slot, index, &run->value, &row);
     if (err != OK)
         return boot_fault(slot, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "no readable log entry", index, why);
+
     *ret = row.term;
     return OK;
 }
@@ -53,9 +57,11 @@ static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, 
                              struct boot_run *run, raft_index *ret, struct why *why)
 {
     assert(first <= last);
+
     raft_index low = first, high = last; /* the entry at low has `term`; the result is in [low, high] */
     raft_term at = 0;
     while (low < high) {
+        /* Try the last entry first, because the rest of the log usually has one term. Then bisect. */
         raft_index middle = low == first && high == last ? last : low + (high - low + 1) / 2;
         enum err err = boot_term(node, slot, middle, run, &at, why);
         if (err != OK)
@@ -65,10 +71,12 @@ static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, 
         else
             high = middle - 1;
     }
+
     *ret = low;
     return OK;
 }
 
+/* Builds run->trail, which has the first index of each term in the log. */
 static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     raft_index first = run->boot.base.index + 1;
@@ -80,6 +88,7 @@ static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run
             err = boot_run_end(node, slot, first, term, run->boot.last, run, &end, why);
         if (err != OK)
             return err;
+
         run->trail = alloc_grow(run->trail, run->trail_count, &run->trail_capacity, sizeof(struct raft_trail_run));
         run->trail[run->trail_count++] = (struct raft_trail_run){term, first};
         first = end + 1;
@@ -87,15 +96,18 @@ static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run
     return OK;
 }
 
+/* Returns the last log index that needs no applying: the entries up to it are applied, or have left the log. */
 static raft_index settled_of(const struct boot_run *run)
 {
     return MAX(run->boot.applied, run->boot.base.index);
 }
 
+/* If the entry is a Raft configuration, decodes it and adds it to run->later. */
 static enum err boot_later_config(struct boot_run *run, const struct raftlog_entry *entry, struct why *why)
 {
     if (entry->kind != RAFT_ENTRY_CONFIG)
         return OK;
+
     struct raft_config_at at = {.pos = {entry->term, entry->index}};
     enum err err = wire_config_decode(entry->payload, &at.config, why);
     run->later = alloc_grow(run->later, run->later_count, &run->later_capacity, sizeof(at));
@@ -119,14 +131,18 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
         next++;
     }
     enum err err = store_iter_done(iter);
+
     if (bad != OK)
         return why_wrap(why, "slot %u: a configuration in its log", slot);
     if (err == OK && next == last + 1)
         return OK;
+
+    /* The log has ended early. Damage can be repaired, but only from another node. */
     if (err != OK && err != ERR_CORRUPT)
         return boot_fault(slot, err, "cannot read the log", next, why);
     if (members_is_single(node))
         return boot_fault(slot, ERR_CORRUPT, "a log entry is missing or damaged", next, why);
+
     log_error("node", "a log entry is missing or damaged, this replica does not vote until it is up to date",
               "slot=%u index=%" PRIu64, slot, next);
     run->boot.suspect_log = true;
@@ -153,11 +169,13 @@ static enum err boot_config_rows(struct group *group, struct boot_run *run, stru
             store_remove_config(batch, group->slot, at.pos.index);
             continue;
         }
+
         bad = wire_config_decode(store_iter_config(iter, &at.pos.term), &at.config, why);
         boot_add_config(run, &at);
         group_add_config_row(group, at.pos.index);
     }
     enum err err = store_iter_done(iter);
+
     if (bad != OK)
         return why_wrap(why, "slot %u: its configuration", group->slot);
     return err == OK ? OK : boot_fault(group->slot, err, "cannot read the configurations", 0, why);
@@ -180,16 +198,22 @@ static enum err boot_configs(struct node *node, struct group *group, struct boot
     enum err err = boot_config_rows(group, run, batch, why);
     if (err != OK)
         return err;
+
     for (uint32_t i = 0; i < run->later_count; i++) {
         boot_add_config(run, &run->later[i]);
         boot_put_config(group, &run->later[i], batch);
     }
+
+    /* If the oldest configuration lies after the base of the log, a crash has interrupted a log compaction that had
+     * already removed the older ones. The core needs the configuration that is in effect at the base, so move the
+     * base there. */
     struct raft_pos first = run->configs_count == 0 ? (struct raft_pos){0} : run->configs[0].pos;
     if (first.index > run->boot.base.index && first.index <= run->boot.applied)
-        /* A crash has interrupted a log compaction, which had already removed the older configurations */
         run->boot.base = first;
     if (run->configs_count > 0)
         return OK;
+
+    /* The slot is new. A blank node, which belongs to no cluster yet, does not store its first configuration. */
     if (run->boot.last != 0) {
         return boot_fault(group->slot, ERR_CORRUPT, "there is no configuration, but a log that ends", run->boot.last,
                           why);
@@ -210,6 +234,7 @@ static enum err boot_marker(struct node *node, slot_id slot, struct boot_run *ru
     enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_INSTALLING, &run->value, &bytes);
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
+
     struct marker marker;
     if (err == OK)
         err = marker_decode(bytes, &marker, why);
@@ -217,6 +242,7 @@ static enum err boot_marker(struct node *node, slot_id slot, struct boot_run *ru
         err = boot_fault(slot, err, "cannot read the marker of an unfinished install", 0, why);
     if (err != OK)
         return err;
+
     run->boot.install = marker.install;
     run->is_removed = marker_is_removed(&marker);
     receiver_boot(node_group(node, slot), &marker);
@@ -232,6 +258,7 @@ static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run
         return OK;
     if (err != OK)
         return boot_fault(slot, err, "cannot read the quarantine mark", 0, why);
+
     struct group *group = node_group(node, slot);
     run->boot.quarantined = true;
     atomic_store(&group->is_diverged, true);
@@ -240,6 +267,7 @@ static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run
     return OK;
 }
 
+/* Sets group->is_restored if the store has the mark that a restore from a backup leaves. */
 static enum err boot_restored(struct node *node, struct group *group, struct boot_run *run, struct why *why)
 {
     struct bytes bytes;
@@ -257,12 +285,14 @@ static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *r
                              struct why *why)
 {
     assert(run->configs_count > 0);
+
     bool is_suspect = false, is_lost = false;
     enum err err = store_get_suspect(node->store, slot, &is_suspect);
     if (err == OK && is_suspect)
         err = store_get_promises_lost(node->store, slot, &is_lost);
     if (err != OK)
         return boot_fault(slot, err, "cannot read whether the log is complete", 0, why);
+
     const struct raft_config *config = &run->configs[run->configs_count - 1].config;
     if (is_suspect && !is_lost && config->voters_count == 1 && config->voters[0] == node->options.id)
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, BYTES_NONE);
@@ -271,12 +301,15 @@ static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *r
     return OK;
 }
 
+/* Reads the slot's term, vote, applied index, log bounds and markers, and its row of the promise file. Fails if the
+ * log and the applied rows do not fit together. */
 static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     struct raftlog_state hard = {0};
     enum err err = store_get_hard_state(node->store, slot, &hard);
     if (err != OK && err != ERR_NOT_FOUND)
         return boot_fault(slot, err, "cannot read term and vote", 0, why);
+
     struct row_applied applied = {0};
     struct raft_boot *boot = &run->boot;
     err = store_get_applied(node->store, NULL, slot, &applied);
@@ -284,16 +317,21 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
         err = store_log_bounds(node->store, slot, &boot->base.index, &boot->base.term, &boot->last);
     if (err != OK)
         return boot_fault(slot, err, "cannot read the bounds of the log", 0, why);
+
     if (err == OK) {
         err = boot_marker(node, slot, run, why);
         err = err == OK ? boot_quarantine(node, slot, run, why) : err;
         if (err != OK)
             return err;
     }
+
     boot->term = hard.term;
     boot->vote = hard.vote;
     boot->commit = hard.commit;
     boot->applied = applied.index;
+
+    /* The applied index must lie within the log. Only an unfinished full install may have a lower one, because it
+     * replaces all rows anyway. */
     if (applied.index > boot->last)
         return boot_fault(slot, ERR_LOG_TOO_SHORT, "the log ends before the applied index", boot->last, why);
     if (applied.index < boot->base.index && boot->install.kind != RAFT_FULL)
@@ -302,6 +340,8 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
                        ", at which the log begins: if the other nodes serve, move the data directory aside and "
                        "start again; otherwise use 'lethed restore'",
                        slot, boot->base.index);
+
+    /* The core compares these values with its log, to notice lost votes and entries (R19). */
     struct promise_row promise;
     promise_get(store_promise(node->store), slot, &promise);
     boot->promised_term = promise.term;
@@ -317,10 +357,12 @@ static enum replica_state stored_state(const struct boot_run *run)
     return run->boot.quarantined ? REPLICA_QUARANTINED : REPLICA_NORMAL;
 }
 
+/* Creates the group's Raft core from what has been read, and copies the state of the core to the group. */
 static void boot_raft(struct node *node, struct group *group, const struct node_boot *boot, struct boot_run *run)
 {
     assert(group->raft == NULL);
     assert(run->configs_count > 0);
+
     struct raft_options options;
     const struct store_identity *identity = store_identity(node->store);
     raft_options_init(&options, group->slot, node->options.id, identity->boot);
@@ -337,6 +379,7 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     }
     options.lazy_commit = true; /* ready_report_commits sends the commit index */
     options.seed ^= node->world.random_u64(node->world.arg);
+
     run->boot.trail = run->trail;
     run->boot.trail_count = run->trail_count;
     run->boot.sizes = run->sizes;
@@ -358,6 +401,7 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->role = status.role;
     group->leader = status.leader;
     group_set_voters(group, &status.config);
+
     if (status.amnesia) {
         log_warn("node",
                  "the disk lost acknowledged log entries, this replica does not vote until it has "
@@ -367,11 +411,15 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     }
 }
 
+/* Reads one slot from the store, and starts its Raft core. Adds the rows that must be written to batch. */
 static enum err boot_group(struct node *node, struct group *group, const struct node_boot *boot,
                            struct store_batch *batch, struct why *why)
 {
     struct boot_run run = {0};
     store_value_init(&run.value);
+
+    /* The order matters: boot_sizes may shorten the log and finds the configurations in it, boot_configs may move
+     * the base of the log, and boot_trail needs the final bounds. */
     enum err err = boot_bounds(node, group->slot, &run, why);
     if (err == OK && group->state == REPLICA_REMOVING && !run.is_removed)
         err = why_set(why, ERR_CORRUPT, "slot %u: the disk has lost the marker of the removed replica", group->slot);
@@ -385,17 +433,21 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         err = boot_restored(node, group, &run, why);
     if (err == OK)
         err = boot_trail(node, group->slot, &run, why);
+
     if (err == OK) {
         boot_raft(node, group, boot, &run);
         if (group->state == REPLICA_REMOVING)
             replica_enter(group, REPLICA_REMOVED);
         else /* at startup there is no previous state, so replica_enter has no transition to check */
             group->state = stored_state(&run);
+
+        /* The only member need not wait for an election timeout. */
         if (group_is_alone(group))
             raft_campaign(group->raft);
         group_dirty(group);
         group_touch(group);
     }
+
     store_value_done(&run.value);
     free(run.trail);
     free(run.sizes);
@@ -404,6 +456,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     return err;
 }
 
+/* Implements node->boot_again: discards the group's Raft core, and creates a new one from the store. */
 static enum err boot_again(struct group *group, struct why *why)
 {
     struct node *node = group->node;
@@ -411,6 +464,7 @@ static enum err boot_again(struct group *group, struct why *why)
     group_release_payloads(group);
     raft_free(group->raft);
     group->raft = NULL;
+
     node->tail_bytes -= group->tail.bytes;
     tail_done(&group->tail);
     group->tail = (struct log_tail){0};
@@ -419,6 +473,7 @@ static enum err boot_again(struct group *group, struct why *why)
     group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
     atomic_store(&group->is_diverged, false);
+
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = boot_group(node, group, &node->driver->boot, batch, why);
     if (err == OK && store_batch_count(batch) > 0) {
@@ -432,10 +487,12 @@ static enum err boot_again(struct group *group, struct why *why)
 enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why)
 {
     node->boot_again = boot_again;
+
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = OK;
     for (slot_id i = 0; i < node->groups_count && err == OK; i++)
         err = boot_group(node, &node->groups[i], boot, batch, why);
+
     if (err == OK && store_batch_count(batch) > 0)
         err = store_write(node->store, batch, true, why);
     store_batch_free(batch);

@@ -21,6 +21,7 @@ static void group_release(struct group *group)
         struct held *held = CONTAINER_OF(item, struct held, link);
         if (held->packet.wait_seq > group->durable_seq)
             continue;
+
         list_remove(&held->link);
         assert(group->held_count > 0);
         group->held_count--;
@@ -32,6 +33,7 @@ static void group_release(struct group *group)
     }
 }
 
+/* Records that the group's writes up to the ticket `seq` are durable, and sends the packets that waited for them. */
 static void group_persisted(struct group *group, uint64_t seq)
 {
     assert(seq > group->durable_seq);
@@ -41,15 +43,18 @@ static void group_persisted(struct group *group, uint64_t seq)
     group_dirty(group);
 }
 
+/* Records that the group's entries up to `index` are applied, and wakes the readers and calls that wait for that. */
 static void group_applied(struct group *group, raft_index index)
 {
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
+
     group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index);
     group_dirty(group);
     group_touch(group);
+
     notifications_applied(group);
     read_applied(group);
 }
@@ -64,12 +69,15 @@ static void command_applied(struct node *node, struct node_call *call, struct di
         waiter_finish(node, call, ERR_PROVEN_LOST, NULL);
         return;
     }
+
     if (result != NULL && call->kind == NODE_CALL_COLLECT) {
         call->admin->floor_after = result->floor;
         call->admin->removed = result->removed;
     } else if (result != NULL) {
         stats_appends(node, result);
     }
+
+    /* Hand the result to the caller. For a command, the call becomes its owner. */
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
@@ -81,13 +89,17 @@ static void command_applied(struct node *node, struct node_call *call, struct di
     waiter_finish(node, call, OK, NULL);
 }
 
+/* Processes a run of entries that the disk thread has applied: acts on their results, and ends their calls. */
 static void applied_run(struct node *node, const struct disk_run *run, struct disk_entry *entries)
 {
     assert(run->count > 0);
     struct group *group = node_group(node, run->slot);
     group_applied(group, entries[run->count - 1].index); /* first, because the replies contain the applied index */
+
     for (uint32_t i = 0; i < run->count; i++) {
         struct disk_entry *entry = &entries[i];
+
+        /* Every replica keeps track of deletes, delete jobs and proofs, even if no call waits for them. */
         if (entry->result != NULL) {
             stats_deletes(node, entry->result);
             if (entry->result->deleted.logged) {
@@ -99,11 +111,15 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
             if (entry->result->kind == COMMAND_PROOF)
                 proof_applied(group, entry->result->proven);
         }
+
+        /* End the calls that were proposed at this index or before. After a change of leader, there can be several. */
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {
             command_applied(node, call, entry);
             call = waiter_first_command(group);
         }
+
+        /* A CHECK command has left a snapshot of the rows. The check takes ownership of it. */
         if (entry->snapshot != NULL) {
             check_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;
@@ -111,6 +127,7 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
     }
 }
 
+/* Removes the finished tasks from the list, and returns each to its owner. */
 static void tasks_done(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
@@ -138,6 +155,7 @@ static void park(struct group *group, struct disk_apply *apply)
     reads_for_parked(group);
 }
 
+/* Processes the part APPLY of a job. */
 static void applied_done(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t r = 0; r < job->apply.runs_count; r++) {
@@ -145,6 +163,8 @@ static void applied_done(struct node *node, struct node_disk_job *job)
         struct group *group = node_group(node, run->slot);
         if (run->count > 0)
             applied_run(node, run, &job->apply.entries[run->first]);
+
+        /* The run may have stopped early, at an entry that needs a damaged row or a disk read. */
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
         else if (run->waiting > 0)
@@ -152,9 +172,11 @@ static void applied_done(struct node *node, struct node_disk_job *job)
         else if (run->wants_state)
             digest_applied(group, &run->applied);
     }
+
     disk_apply_clear(node, &job->apply);
 }
 
+/* Processes the part WRITE of a job, whose batch is synced. */
 static void written_done(struct node *node, struct node_disk_job *job)
 {
     struct disk_write *write = &job->write;
@@ -165,8 +187,11 @@ static void written_done(struct node *node, struct node_disk_job *job)
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     tasks_done(&job->write_tasks);
+
+    /* Replacing the files of the Raft log takes several jobs. A node that is stopping leaves it unfinished. */
     if (write->continues_renewal && !node->was_drained)
         disk_continue_renewal(node);
+
     disk_write_clear(write);
     disk_installed_clear(job);
 }
@@ -177,9 +202,11 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     assert(job == node->disk->in_flight);
     unsigned part = job->delivered;
     assert(part < NODE_DISK_PARTS);
+
     node->now_ms = node_now_us(node) / 1000;
     if (job->err[part] != OK && !node->is_failed)
         node_fail(node, job->err[part], job->why[part].text);
+
     if (!node->is_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
@@ -199,6 +226,8 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
             break;
         }
     }
+
+    /* Advance also after a failure, so that the job returns to the node after its last part. */
     job->delivered = disk_part_from(job, part + 1);
     if (job->delivered == NODE_DISK_PARTS)
         node->disk->in_flight = NULL;

@@ -19,6 +19,7 @@ enum { SHORT_BYTES = 64 << 10 };
  * After a restart there can be millions, and disk_watch would mistake such a long job for a write that hangs. */
 enum { LOG_READS_US = NODE_DISK_SLOW_MS * 1000 / 3 };
 
+/* The state of one job's reads from the Raft log: a buffer, and the time that the reads have taken. */
 struct log_reads {
     struct store_value value;
     uint64_t spent_us;
@@ -37,6 +38,7 @@ static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entr
     struct raftlog_entry row;
     if (entry->kind != 0)
         return OK;
+
     uint64_t began_us = node_now_us(node);
     enum err err = store_get_entry(node->store, slot, entry->index, &reads->value, &row);
     reads->spent_us += node_now_us(node) - began_us;
@@ -44,6 +46,7 @@ static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entr
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read committed entry %" PRIu64 " of slot %u: %s", entry->index, slot, err_sentence(err));
     }
+
     entry->kind = row.kind;
     entry->term = row.term;
     entry->payload = row.payload.len == 0 ? NULL : blob_copy(row.payload);
@@ -57,8 +60,10 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
     struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
+
     /* Every node needs the result of a command that deletes data, as an edit and a forget also do, even if no call
-     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of delete jobs and proofs. */
+     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of delete jobs and
+     * proofs. */
     uint8_t kind = command_kind_of(payload);
     bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
                      kind == COMMAND_DELETE_JOB || kind == COMMAND_PROOF;
@@ -66,6 +71,9 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
         msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
     if (msg_has_passed_damage(node->msg))
         damage_found(node, slot);
+
+    /* All replicas must check the same state. So write the open batch, and take the snapshot before the next entry
+     * is applied. */
     if (err == OK && kind == COMMAND_CHECK) {
         err = msg_apply_flush(node->msg, why);
         entry->snapshot = err == OK ? store_snapshot_new(node->store) : NULL;
@@ -97,10 +105,13 @@ static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry
 {
     bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
     STAT_ADD(node, apply_stalls_total, may_wait);
+
     store_forbid_waiting(!may_wait);
     enum err err = job_apply_entry(node, slot, entry, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(false);
+
+    /* The state machine reports a read that was not allowed to wait as ERR_CORRUPT, although nothing is damaged. */
     assert(err != OK || !would_wait); /* no command ignores a failed read */
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
@@ -113,12 +124,15 @@ static enum err job_pause_run(struct node *node, struct disk_entry *entries, str
     enum err err = OK;
     run->waiting = run->count - at;
     run->count = at;
+
     uint32_t end = at + MIN(run->waiting, (uint32_t)NODE_PREFETCH_ENTRIES);
     for (uint32_t i = at; err == OK && i < end && can_load(reads, &entries[i]); i++)
         err = job_load_entry(node, run->slot, &entries[i], reads, why);
     return err;
 }
 
+/* Applies the entries of a run in order. If an entry needs a damaged row or a disk read, the run is shortened to end
+ * before it, and run->damage or run->waiting says why. Neither case is an error. */
 static enum err job_apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run,
                               struct log_reads *reads, struct why *why)
 {
@@ -129,6 +143,7 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
         enum err err = job_load_entry(node, run->slot, &entries[i], reads, why);
         if (err != OK)
             return err;
+
         err = job_try_entry(node, run->slot, &entries[i], why);
         if (err == ERR_WOULD_WAIT)
             return job_pause_run(node, entries, run, i, reads, why);
@@ -139,6 +154,7 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
         }
         if (err != OK)
             return err;
+
         if (entries[i].is_from_log) {
             /* Free it now: after a restart, the entries of all slots may not fit into memory */
             blob_unref(entries[i].payload);
@@ -161,6 +177,7 @@ static enum err promise_less(const struct node_disk_job *job, struct why *why)
         struct promise_row row;
         if (!ticket->is_rewritten)
             continue;
+
         promise_get(promise, ticket->slot, &row);
         if (ticket->promise.last_term < row.last_term) {
             row.last_term = ticket->promise.last_term;
@@ -169,6 +186,8 @@ static enum err promise_less(const struct node_disk_job *job, struct why *why)
             is_less = true;
         }
     }
+
+    /* The lower position must be durable before the log is changed. */
     enum err err = is_less ? promise_write(promise, why) : OK;
     return is_less && err == OK ? promise_sync(promise, why) : err;
 }
@@ -183,6 +202,8 @@ static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct 
     return err;
 }
 
+/* Runs the part INSTALL: writes the last rows of finished installs, and then runs the tasks of the running ones.
+ * Nothing is synced before the part WRITE. */
 static enum err job_install(struct node_disk_job *job, struct why *why)
 {
     enum err err = job->installed_count > 0 ? promise_less(job, why) : OK;
@@ -194,15 +215,20 @@ static enum err job_install(struct node_disk_job *job, struct why *why)
     return err == OK ? run_tasks(&job->install_tasks, NULL, why) : err;
 }
 
+/* Runs the part APPLY: applies all runs, and writes their rows to the store without a sync. */
 static enum err job_apply(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     struct log_reads reads = {0};
     store_value_init(&reads.value);
+
     enum err err = OK;
     bool has_stop = false;
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
+
+        /* The entries of a slot are applied in order. So after one of its runs has stopped, the later ones are
+         * skipped. */
         const struct disk_run *stop = has_stop ? find_stop(&job->apply, run) : NULL;
         if (stop != NULL) {
             run->waiting = stop->damage == NULL ? run->count : 0;
@@ -210,10 +236,12 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
             run->wants_state &= stop->damage == NULL;
             continue;
         }
+
         err = job_apply_run(node, &job->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->waiting > 0;
         has_stop |= is_stopped;
         run->wants_state &= run->damage == NULL;
+
         /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their
          * digests. Record the digest before the next run changes it. */
         bool is_cut = r + 1 < job->apply.runs_count && run[1].slot == run->slot;
@@ -221,6 +249,7 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
             err = job_note_state(node, run, why);
     }
     store_value_done(&reads.value);
+
     if (err == OK) {
         FAILPOINT("apply.flush");
         err = msg_apply_flush(node->msg, why);
@@ -228,6 +257,8 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
     }
     if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
+
+    /* Record the digests that the loop wants and that were not recorded above. */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++)
         if (job->apply.runs[r].wants_state && job->apply.runs[r].waiting == 0 && job->apply.runs[r].applied.index == 0)
             err = job_note_state(node, &job->apply.runs[r], why);
@@ -250,6 +281,7 @@ static void write_passes(const struct node_disk_job *job, bool is_synced)
         FAILPOINT("install.synced");
 }
 
+/* Writes and syncs the batch. Then does the work on the files of the Raft log that the job asks for. */
 static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
     /* Most jobs sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must be
@@ -266,6 +298,7 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
     return err;
 }
 
+/* Runs the part WRITE: writes and syncs the batch of all groups, and then updates the promise file. */
 static enum err job_write(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
@@ -273,6 +306,7 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     enum err err = run_tasks(&job->write_tasks, job->write.batch, why);
     if (err == OK)
         err = promise_less(job, why);
+
     if (err == OK) {
         write_passes(job, false);
         FAILPOINT("write.begin");
@@ -284,7 +318,11 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");
     if (err != OK)
         return err;
+
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
+
+    /* The promise file is written after the sync, so that it never promises more than the log has. The part UPKEEP
+     * syncs the file. */
     struct promise *promise = store_promise(node->store);
     for (uint32_t i = 0; i < job->write.tickets_count; i++)
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);
@@ -294,12 +332,14 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     return err;
 }
 
+/* Runs the part UPKEEP, which the loop requests about once a second. */
 static enum err job_upkeep(struct node_disk_job *job, struct why *why)
 {
     enum err err = store_sync_promises(job->node->store, false, why);
     FAILPOINT("promise.synced");
     if (err != OK)
         return err;
+
     alarm_save(job->node);
     space_measure(job->node, &job->space);
     return store_poll(job->node->store, why);
@@ -318,6 +358,8 @@ bool node_disk_run(struct node_disk_job *job)
     unsigned part = job->next;
     assert(part < NODE_DISK_PARTS);
     struct why *why = &job->why[part];
+
+    /* After a failed part, the later parts do nothing, but each of them is still reported to the loop. */
     if (!job->has_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
@@ -337,6 +379,7 @@ bool node_disk_run(struct node_disk_job *job)
         }
         job->has_failed = job->err[part] != OK;
     }
+
     job->next = disk_part_from(job, part + 1);
     return job->next < NODE_DISK_PARTS;
 }

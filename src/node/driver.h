@@ -71,6 +71,7 @@ struct node_found {
     struct cluster_standing standing;
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
+/* Delivers the result of the call of world.probe that had this number. */
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Checks a connecting node against the member table. Call it before you pass on anything from that node.
  * has_identity: the node's data directory belongs to this cluster. Such a node is accepted even if the table here
@@ -108,6 +109,7 @@ MUST_USE enum err node_submit(struct node *node, struct node_call *call, struct 
 MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why);
 /* Delivers a call from another node. The answer is sent with world.send_response. Borrows request for the call. */
 void node_receive_request(struct node *node, node_id from, const struct call_request *request);
+/* Delivers the answer to a call that this node has forwarded. Borrows response for the call. */
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
 enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job takes longer, the process exits */

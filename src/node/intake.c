@@ -32,18 +32,24 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     ASSERT_THREAD(&node->loop);
     if (packet->slot >= node->groups_count || node->is_failed || node_find_peer(node, packet->from) == NULL)
         return;
+
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
+
     /* Drop entries while too many payloads wait for a slow disk. Each leader limits only the entries in flight for
      * its own slot, so this node must limit the sum. */
     if (packet->entries_count > 0 && node->kept_bytes > node->options.buffer_bytes)
         return;
+
+    /* If disk space is short, only the first entries of an APPEND are accepted, or none. */
     struct raft_packet cut;
     const struct raft_packet *taken = space_admit(group, packet, &cut);
     if (taken == NULL)
         return;
+
+    /* The core only borrows the payloads, so the group keeps them until the core's next update. */
     for (uint32_t i = 0; i < taken->entries_count; i++)
         if (taken->entries[i].payload != NULL)
             group_keep_payload(group, taken->entries[i].payload);
@@ -51,6 +57,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     (void)raft_receive(group->raft, taken);
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
+
     group_dirty(group);
     group_touch(group);
 }
@@ -62,6 +69,7 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
     forward_receive(node, from, request);
 }
 
+/* Decodes an INSTALL frame, which has one chunk of an install, and passes it to catchup/. */
 static enum err frame_install(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     struct chunk chunk;
@@ -74,6 +82,7 @@ static enum err frame_install(struct node *node, node_id from, struct bytes body
         return err;
     if (chunk.slot >= node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", chunk.slot);
+
     catchup_receive(node, from, &chunk, body);
     return OK;
 }
@@ -83,11 +92,13 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
     ASSERT_THREAD(&node->loop);
     if (node->is_failed || node_find_peer(node, from) == NULL)
         return OK;
+
     node->now_ms = node_now_us(node) / 1000;
     if (kind == FRAME_INSTALL)
         return frame_install(node, from, body, why);
     if (kind == FRAME_NOTIFICATION)
         return subscriptions_receive(node, from, body, why);
+
     if (kind == FRAME_CLOCK) {
         struct frame_clock clock;
         enum err err = frame_decode_clock(body, &clock, why);
@@ -98,6 +109,7 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
         last_backup_hear(node, NODE_BACKUP_FULL, clock.last_full_backup_ms);
         return OK;
     }
+
     const struct wire_digest *digests;
     uint32_t count;
     enum err err = kind == FRAME_DIGESTS ? digest_decode(body, &node->scratch, &digests, &count, why)
@@ -110,9 +122,12 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
 void node_peer_down(struct node *node, node_id id, bool is_gone)
 {
     ASSERT_THREAD(&node->loop);
+
     peers_lost(node, id);
     forward_lost(node, id);
     sender_lost(node, id);
+
+    /* If the process of a leader has ended, its followers need not wait for the election timeout. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         raft_unreachable(group->raft, id);
@@ -129,9 +144,11 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     struct peer *peer = node_find_peer(node, id);
     if (peer == NULL)
         return;
+
     peers_heard(node, id);
     peers_greeted(node, peer, hello);
     members_peer_up(node, peer, hello->is_blank);
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         raft_reachable(node->groups[i].raft, id);
         group_dirty(&node->groups[i]);
@@ -144,6 +161,7 @@ void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err 
     struct peer *peer = node_find_peer(node, id);
     if (peer == NULL)
         return;
+
     peers_refused(node, peer, text);
     members_peer_refused(node, peer, is_by_peer, err, text);
 }

@@ -35,6 +35,7 @@ struct driver {
 };
 
 /* ---- boot.c: loading the groups from the store ----------------------------------------------- */
+/* Reads all slots from the store, and creates their Raft cores. */
 MUST_USE enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why);
 
 /* ---- turn.c ---------------------------------------------------------------------------------- */

@@ -37,6 +37,7 @@ static enum err check_members(const struct node_options *options, struct why *wh
         return why_set(why, ERR_BAD_CONFIG, "there are %u members, the limit is %d", options->members_count,
                        NODE_MEMBERS_MAX);
     }
+
     bool has_self = options->members_count == 0;
     for (uint32_t i = 0; i < options->members_count; i++) {
         const char *name = options->members[i].name;
@@ -74,6 +75,7 @@ static void number_members(struct node_member *members, uint32_t count)
 {
     qsort(members, count, sizeof(*members), by_name);
     for (uint32_t i = 0; i < count; i++) {
+        /* Names that are numbers are sorted first, so no later member can claim an id that is chosen here. */
         node_id id = members[i].id != 0 ? members[i].id : name_number(members[i].name);
         for (node_id next = 1; id == 0; next++) {
             id = next;
@@ -84,6 +86,7 @@ static void number_members(struct node_member *members, uint32_t count)
     }
 }
 
+/* Copies the options into the node, which gets its own list of members. Takes the node's id from that list. */
 static void copy_options(struct node *node, const struct node_options *options)
 {
     struct node_member *members = alloc_array(options->members_count + 1, sizeof(*members));
@@ -91,6 +94,7 @@ static void copy_options(struct node *node, const struct node_options *options)
     node->options.members = members;
     for (uint32_t i = 0; i < options->members_count; i++)
         members[i] = options->members[i];
+
     node->is_unlisted = options->members_count == 0;
     if (node->is_unlisted) { /* a cluster of one: the node itself */
         (void)snprintf(members[0].name, NAME_SIZE, "%s", options->name);
@@ -98,6 +102,7 @@ static void copy_options(struct node *node, const struct node_options *options)
         (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s", options->http_address);
         node->options.members_count = 1;
     }
+
     number_members(members, node->options.members_count);
     for (uint32_t i = 0; i < node->options.members_count; i++) {
         if (strcmp(members[i].name, options->name) == 0) {
@@ -118,6 +123,7 @@ static void driver_new(struct node *node, const struct node_boot *boot)
         driver->limits = *boot->limits;
         driver->boot.limits = &driver->limits;
     }
+
     driver->ticked_ms = driver->second_ms = node->now_ms;
     tune_new(node);
     stats_new(node);
@@ -153,10 +159,12 @@ static struct node *make(const struct node_options *options, const struct node_w
     node->now_ms = node_now_us(node) / 1000;
     arena_init(&node->scratch);
     mutex_init(&node->view_lock);
+
     time_new(node);
     last_backup_new(node);
     groups_new(node);
     driver_new(node, boot);
+
     alarm_new(node);
     notifications_new(node);
     subscriptions_new(node);
@@ -165,6 +173,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     disk_new(node);
     space_new(node, boot);
     calls_new(node, node_call_table);
+
     node->catchup = catchup_new(node->groups_count, digest_note_install);
     node->checks = checks_new(node->groups_count);
     node->upkeep = upkeep_new(node->groups_count);
@@ -183,7 +192,10 @@ enum err node_new(const struct node_options *options, const struct node_world *w
     enum err err = check_options(options, why);
     if (err != OK)
         return err;
+
     struct node *node = make(options, world, store, msg, boot);
+
+    /* Load what is stored. The groups come last, because they need the members. */
     err = time_boot(node, why);
     if (err == OK)
         err = last_backup_boot(node, why);
@@ -195,6 +207,7 @@ enum err node_new(const struct node_options *options, const struct node_world *w
         node_free(node);
         return err;
     }
+
     members_start(node);
     stats_publish(node);
     *ret_node = node;
@@ -205,10 +218,12 @@ void node_free(struct node *node)
 {
     if (node == NULL)
         return;
+
     node_end_calls(node);
     background_free(node); /* first, because it calls `forget` of jobs whose owners are freed below */
     reads_free(node);
     disk_forget_tasks(node);
+
     catchup_free(node);
     checks_free(node);
     check_jobs_free(node->check_jobs);
@@ -218,6 +233,7 @@ void node_free(struct node *node)
     proofs_free(node->proofs);
     compaction_free(node->compaction);
     jobs_free(node->job_table);
+
     for (uint32_t i = 0; i < node->groups_count; i++)
         group_done(&node->groups[i]);
     disk_free(node);
@@ -228,6 +244,7 @@ void node_free(struct node *node)
     notifications_free(node);
     alarm_free(node);
     driver_free(node);
+
     mutex_done(&node->view_lock);
     arena_done(&node->scratch);
     free(node->groups);

@@ -226,8 +226,11 @@ struct node_admin {
 /* How up to date the rows of a READ call must be. calls/read.c has the details. */
 enum node_consistency {
     NODE_LINEARIZABLE, /* sees every write and delete that was acknowledged before the call */
-    NODE_LEADER,       /* a leader asks no majority, so it is stale if just replaced; on a follower: linearizable */
-    NODE_LOCAL         /* asks no other node if node_is_current; otherwise as linearizable, but never forwarded */
+    /* A leader answers without asking a majority, so the rows may be stale if it has just been replaced. On a follower,
+     * the read is linearizable. */
+    NODE_LEADER,
+    /* Asks no other node if node_is_current is true. Otherwise the read is linearizable. It is never forwarded. */
+    NODE_LOCAL
 };
 
 /* The node's own state for an open call. Callers leave it 0. */
@@ -273,7 +276,8 @@ struct node_call {
              * member answers these queries; a call without queries then ends with ERR_UNREADY. */
             const struct msg_query *queries;
             uint32_t queries_count;
-            /* Set before on_done: the data has all that was acknowledged longer ago than this. 0: linearizable */
+            /* Set before on_done: the rows include every write that was acknowledged at least this long ago. 0: the
+             * read is linearizable */
             uint64_t staleness_ms;
         } read;
         struct {
@@ -327,7 +331,8 @@ MUST_USE enum err node_call_start(struct node *node, struct node_call *call, str
 /* Returns the id of the cluster's current history (msg/changes.h), which changes with each restore. Returns 0 while
  * the node is in no cluster; no read succeeds until then. */
 uint64_t node_history(const struct node *node);
-/* Whether the replica here was up to date a moment ago (calls/read.c). If not, return no message without a READ. */
+/* Returns whether the replica here was up to date a moment ago (calls/read.c). If not, it may have missed a delete, so
+ * the caller must make a READ call before it returns any message. */
 bool node_is_current(struct node *node, uint32_t slot);
 /* Answers a query from this node's own store, which may be out of date. Returns ret->err. Errors: those of the
  * query; ERR_UNREADY  the replica here is being replaced, or there is none */
@@ -350,7 +355,8 @@ MUST_USE enum err node_answer(struct node *node, const struct node_call *call, u
 struct msg_snapshot;
 struct snapshot_head;
 /* Opens the rows of head->slot in this node's store for a backup since head->since. Call it after a linearizable
- * READ. Sets the members of head that describe the cluster and the log position. The caller closes *ret (msg/snapshot.h).
+ * READ. Sets the members of head that describe the cluster and the log position. The caller closes *ret
+ * (msg/snapshot.h).
  * Errors: as node_ask */
 MUST_USE enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret,
                                      struct why *why);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot. It is about a job of that node, its report, one
- * of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most once, as a
- * CALL_ADMIN request, and does not depend on the leader of any slot.
+/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot. It is about a job of that node, its
+ * report, one of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most
+ * once, as a CALL_ADMIN request, and does not depend on the leader of any slot.
  *
- * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or the
- * kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
+ * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
+ * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
 #include <stdio.h>
 
 #include "node/internal.h"
@@ -23,21 +23,26 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
 {
     if (kind == NODE_JOB_ASK_CLEAR_ALARM)
         return clear_alarm(node, text, why);
+
     if (kind == NODE_JOB_ASK_REPORT) {
         struct node_report report;
         node_get_report(node, &node->scratch, &report);
         node_report_encode(out, &report);
         return OK;
     }
+
     return jobs_answer(node, (enum node_job_ask)kind, text, out, why);
 }
 
+/* Carries out a request that is for this node, and ends the call. A request for a certificate of erasure may first
+ * have to wait for a disk read; the call is then started again. */
 static void answer(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct reader reader = reader_of(blob_bytes(call->command));
     uint8_t kind = reader_u8(&reader);
     struct bytes text = reader_block(&reader);
+
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};
     enum err err = ERR_NOT_SUPPORTED;
@@ -49,6 +54,7 @@ static void answer(struct group *group, struct node_call *call)
         err = attest(node, text, &out, &why);
     else if (kind < NODE_JOB_ASKS)
         err = carry_out(node, kind, text, &out, &why);
+
     if (err == OK)
         call->answer = blob_copy(buf_bytes(&out));
     buf_done(&out);
@@ -59,10 +65,13 @@ void node_request(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     char text[160];
+
+    /* A request from another node is never forwarded again. */
     if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
         answer(group, call);
         return;
     }
+
     if (node_find_peer(node, call->job.node) == NULL) {
         (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/cluster lists them",
                        (uint64_t)call->job.node);

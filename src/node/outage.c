@@ -14,6 +14,7 @@ static bool has_lost(const struct group *group)
     uint32_t up = 0;
     if (group->leader != 0 || !atomic_load(&group->holds))
         return false;
+
     raft_status(group->raft, &status);
     for (uint8_t i = 0; i < status.config.voters_count; i++)
         up += node_peer_is_up(node, status.config.voters[i]);
@@ -26,6 +27,7 @@ void outage_second(struct node *node)
     uint32_t lost = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         lost += has_lost(&node->groups[i]);
+
     if (lost == 0) {
         if (outage->is_logged) {
             log_info("node", "all slots on this node have a majority again", "outage_s=%" PRIu64,
@@ -34,10 +36,13 @@ void outage_second(struct node *node)
         *outage = (struct outage){0};
         return;
     }
+
+    /* Log each outage once, and only if it lasts: a short one is normal when nodes restart. */
     if (outage->since_ms == 0)
         outage->since_ms = node->now_ms;
     if (outage->is_logged || node->now_ms - outage->since_ms < NODE_OUTAGE_MS)
         return;
+
     char down[128];
     peers_list_down(node, node->now_ms, down, sizeof(down));
     outage->is_logged = true;

@@ -35,33 +35,41 @@ static void ready_limit_replay(struct group *group, raft_index last)
         group->last_at_start = last;
 }
 
+/* Removes the log entries from index `from` on, which a new leader overwrites. */
 static void ready_truncate(struct group *group, raft_index from)
 {
     assert(from > 0);
     struct store_batch *batch = disk_batch(group->node);
     FAILPOINT("log.truncate");
     store_truncate_suffix(batch, group->slot, from);
+
     if (from <= group->last.index)
         purge_discarded(group, from);
     if (from <= group->last.index)
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     tail_truncate(&group->tail, from);
     ready_limit_replay(group, from - 1);
+
     while (group->config_rows_count > 0 && group->config_rows[group->config_rows_count - 1] >= from)
         store_remove_config(batch, group->slot, group->config_rows[--group->config_rows_count]);
 }
 
+/* Adds a new log entry to the next disk batch and to the log tail. */
 static void ready_entry(struct group *group, const struct raft_entry *entry)
 {
     struct store_batch *batch = disk_batch(group->node);
     struct blob *config = NULL;
     struct blob *payload = entry->payload;
+
+    /* A configuration also gets a row of its own, which outlives the entry. If the entry has no payload, the
+     * configuration is not encoded yet. */
     if (entry->kind == RAFT_ENTRY_CONFIG) {
         if (payload == NULL)
             payload = config = wire_config_blob(entry->config);
         store_put_config(batch, group->slot, entry->pos.index, entry->pos.term, blob_bytes(payload));
         group_add_config_row(group, entry->pos.index);
     }
+
     struct raftlog_entry row = {.index = entry->pos.index,
                                 .term = entry->pos.term,
                                 .kind = entry->kind,
@@ -69,15 +77,19 @@ static void ready_entry(struct group *group, const struct raft_entry *entry)
     store_put_entry(batch, group->slot, &row);
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     raft_log_appended(group, row.payload.len);
+
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_expect(group, entry->pos.index, payload);
     group->last = entry->pos;
     blob_unref(config);
 }
 
+/* Adds everything that the update wants written to the next disk job. */
 static void ready_persist(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
+
+    /* An install has finished. It has replaced the rows and the log, so what was known about them is void. */
     if (update->flags & RAFT_UPDATE_INSTALLED) {
         assert(!raft_log_is_compacting(group));
         receiver_installed(group, update);
@@ -85,16 +97,20 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         raft_log_reset(group);
         checks_forget(group);
     }
+
+    /* The core has accepted a leader's offer of an install. */
     if (update->flags & RAFT_UPDATE_INSTALL_IN) {
         purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
         receiver_begin(group, &update->install_in, update->leader, update->term);
         replica_returns(group);
         raft_log_continue(group);
     }
+
     if (update->truncate_from != 0)
         ready_truncate(group, update->truncate_from);
     for (uint32_t i = 0; i < update->entries_count; i++)
         ready_entry(group, &update->entries[i]);
+
     group->term = update->term;
     group->vote = update->vote;
     group->commit = update->commit;
@@ -102,6 +118,8 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         store_put_hard_state(disk_batch(node), group->slot,
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
+
+    /* When the batch is durable, the ticket is reported to the core, and its promise goes into the promise file. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
@@ -133,12 +151,16 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
             (count > 0 && *bytes + row->payload.len > bytes_max)) {
             break;
         }
+
         struct raft_entry *entry = &entries[count++];
         *entry = (struct raft_entry){
             .pos = {row->term, row->index}, .kind = row->kind, .size_bytes = (uint32_t)row->payload.len};
         entry->payload = row->payload.len == 0 ? NULL : blob_copy(row->payload);
         *bytes += row->payload.len;
     }
+
+    /* A damaged entry that is applied here is not fatal: the log is compacted past it, and the peer gets an install.
+     * Any other error stops the node. */
     enum err err = store_iter_done(iter);
     if (err == ERR_CORRUPT && from + count <= group->applied)
         raft_log_damaged(group, from + count);
@@ -157,6 +179,8 @@ static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index
         const struct tail_entry *warm = tail_find(&group->tail, i);
         if (warm == NULL)
             break;
+
+        /* The first entry is always taken, however large it is. */
         uint32_t size = warm->payload == NULL ? 0 : warm->payload->len;
         if (count > 0 && *bytes + size > bytes_max)
             break;
@@ -167,6 +191,7 @@ static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index
     return count;
 }
 
+/* Passes the packet to the network. If it is dropped, tells the core, which then probes the peer again. */
 static void ready_transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;
@@ -180,16 +205,20 @@ static void ready_transmit(struct group *group, const struct raft_packet *packet
 static void ready_send_range(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->first > 0 && packet->first <= packet->last);
+
     struct node *node = group->node;
     raft_index wanted = packet->last - packet->first + 1;
     if (wanted > NODE_FILL_ENTRIES_MAX)
         wanted = NODE_FILL_ENTRIES_MAX;
     struct raft_entry *entries = arena_alloc(&node->scratch, wanted * sizeof(*entries));
     uint64_t bytes = 0;
+
+    /* Take the entries from memory if the first one is there ("warm"), and otherwise from the disk ("cold"). */
     bool is_cold = tail_find(&group->tail, packet->first) == NULL;
     raft_index last = packet->first + wanted - 1;
     uint32_t count = is_cold ? ready_fill_cold(group, packet->first, last, packet->bytes_max, entries, &bytes)
                              : ready_fill_warm(group, packet->first, last, packet->bytes_max, entries, &bytes);
+
     struct raft_packet filled = *packet;
     filled.entries = entries;
     filled.entries_count = count;
@@ -202,20 +231,24 @@ static void ready_send_range(struct group *group, const struct raft_packet *pack
         if (raft_log_has_damaged(group)) /* do not retry before the next heartbeat */
             raft_unreachable(group->raft, packet->to);
     }
+
     for (uint32_t i = 0; is_cold && i < count; i++)
         blob_unref(entries[i].payload);
 }
 
 void ready_send(struct group *group, const struct raft_packet *packet)
 {
+    /* The core names the entries of an APPEND only by their indexes. They must be loaded first. */
     if (packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last) {
         ready_send_range(group, packet);
         return;
     }
+
     bool is_bulk = packet->kind == RAFT_APPEND || packet->kind == RAFT_INSTALL;
     ready_transmit(group, packet, is_bulk ? NODE_LANE_BULK : NODE_LANE_URGENT);
 }
 
+/* Sends the packets of an update. A packet that depends on a write is held until that write is durable. */
 static void ready_packets(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->packets_count; i++) {
@@ -236,20 +269,26 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
     assert(from == group->applying + 1);
     assert(from <= to && to <= group->commit && to <= group->last.index);
     assert(replica_is_complete(group) || group->state == REPLICA_FINISHING);
+
+    /* A halted replica applies nothing until an install has replaced its rows. */
     if (replica_is_halted(group)) {
         group->applying = to;
         return;
     }
+
+    /* Split the range at an index where replicas compare their digests, so that a run ends there. */
     raft_index stop = digest_pause(group, from, to);
     if (stop < to) {
         ready_apply(group, from, stop);
         from = stop + 1;
     }
+
     struct disk_run *run = disk_add_run(node, group->slot);
     run->wants_state = !group_is_alone(group);
     const struct node_call *call = waiter_first_command(group);
     uint64_t now_us = node_now_us(node);
     for (raft_index i = from; i <= to; i++) {
+        /* An entry that is not in memory keeps the kind 0, and the disk thread reads it from the log. */
         struct disk_entry entry = {.index = i};
         const struct tail_entry *warm = tail_find(&group->tail, i);
         if (warm != NULL) {
@@ -257,6 +296,8 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
             entry.kind = warm->kind;
             entry.payload = warm->payload == NULL ? NULL : blob_ref(warm->payload);
         }
+
+        /* The waiting calls are sorted by log index, so one pass finds those of all entries. */
         while (call != NULL && call->priv.index < i)
             call = waiter_next_command(group, call);
         if (call != NULL && call->priv.index == i) {
@@ -265,9 +306,11 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
         }
         disk_add_entry(node, run, entry);
     }
+
     group->applying = to;
 }
 
+/* Copies the leader and this node's role from the update to the group. */
 static void ready_roles(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
@@ -278,6 +321,7 @@ static void ready_roles(struct group *group, const struct raft_update *update)
         if (update->leader != 0)
             STAT_ADD(node, leader_changes_total, 1);
     }
+
     if (update->role != group->role) {
         group->role = update->role;
         node->view_due = true;
@@ -294,6 +338,7 @@ static void ready_config(struct group *group)
     members_config_changed(group);
 }
 
+/* Starts the installs that peers need, and checks the running ones. */
 static void ready_installs(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->installs_count; i++)
@@ -338,6 +383,7 @@ static void ready_evict_shared(struct group *group)
     tail_evict(&group->tail, MIN(shared, group->applying));
 }
 
+/* Takes one update from the group's core, and carries it out in the order that the top of this file gives. */
 static void ready_take(struct group *group)
 {
     struct node *node = group->node;
@@ -345,24 +391,32 @@ static void ready_take(struct group *group)
     raft_take_update(group->raft, &update);
     uint64_t tail_bytes = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes);
+
+    /* Compare the leaders first, because the steps below copy the new term and leader to the group. */
     bool is_other = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
+
     ready_persist(group, &update);
     group_release_payloads(group); /* the tail has the payloads now */
     if (update.flags & RAFT_UPDATE_CONFIG)
         ready_config(group);
+
     ready_packets(group, &update);
+
     if (update.apply_from != 0 && update.apply_from <= update.apply_to)
         ready_apply(group, update.apply_from, update.apply_to);
     for (uint32_t i = 0; i < update.reads_count; i++)
         read_done(group, &update.reads[i]);
+
     ready_roles(group, &update);
     ready_installs(group, &update);
     if (is_other && group->leader != 0)
         route_leader_changed(group);
+
     ready_evict_shared(group);
     node->tail_bytes += group->tail.bytes - tail_bytes;
     ready_note_commit(group);
+
     assert(group->base.index <= group->last.index);
     assert(group->applied <= group->applying);
     assert((group->role == RAFT_LEADER) == (group->leader == node->options.id));
@@ -376,6 +430,7 @@ static void ready_take(struct group *group)
 static void ready_evict(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > node->options.buffer_bytes; i++) {
+        /* The first group varies with the time, so that no group always loses its entries first. */
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
         struct log_tail *tail = &group->tail;
         uint64_t before = tail->bytes;
@@ -387,6 +442,7 @@ static void ready_evict(struct node *node)
 
 void ready_run(struct node *node)
 {
+    /* A group that still has an update after its share of this turn waits in `later`, so that the loop below ends. */
     struct list later;
     list_init(&later);
     uint64_t end_us = node_now_us(node) + READY_US;
@@ -395,6 +451,7 @@ void ready_run(struct node *node)
          item = list_first(&node->dirty)) {
         if (disk_is_full(node) || is_late)
             break;
+
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
         for (int i = 0; i < NODE_TAKES_MAX && !is_late && raft_has_update(group->raft); i++) {
@@ -404,9 +461,11 @@ void ready_run(struct node *node)
         if (raft_has_update(group->raft))
             list_append(&later, &group->dirty);
     }
+
     for (struct list *item = list_first(&later); item != NULL; item = list_first(&later)) {
         list_remove(item);
         list_append(&node->dirty, item);
     }
+
     ready_evict(node);
 }

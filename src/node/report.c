@@ -14,10 +14,12 @@ static_assert(sizeof(((struct node_report *)0)->public_key) == CERTIFICATE_KEY_B
 void node_check_ready(const struct node_cluster *cluster, struct node_ready_result ret[NODE_READY_CHECKS])
 {
     memset(ret, 0, NODE_READY_CHECKS * sizeof(*ret));
+
     if (cluster->draining) {
         ret[NODE_READY_DRAINING].err = ERR_DRAINING;
         snprintf(ret[NODE_READY_DRAINING].text, sizeof(ret->text), "the server is stopping");
     }
+
     if (cluster->rejection != OK) {
         ret[NODE_READY_CLUSTER].err = cluster->rejection;
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s",
@@ -28,6 +30,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         ret[NODE_READY_CLUSTER].err = ERR_UNREADY;
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s", cluster->notice);
     }
+
     if (cluster->slots_total == 0) {
         ret[NODE_READY_STORE].err = ERR_STARTING;
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "the store is not open yet");
@@ -42,12 +45,14 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "the log is still being applied in %u of %u slots",
                  cluster->slots_replaying, cluster->slots_total);
     }
+
     if (cluster->readiness.slots_unled > 0) {
         ret[NODE_READY_LEADERS].err = ERR_NO_LEADER;
         snprintf(ret[NODE_READY_LEADERS].text, sizeof(ret->text),
                  "there is no leader in %u of %u slots; nodes that are down: %s", cluster->readiness.slots_unled,
                  cluster->slots_total, cluster->down);
     }
+
     if (cluster->readiness.slots_behind > 0) {
         ret[NODE_READY_REPLICAS].err = ERR_UNREADY;
         snprintf(ret[NODE_READY_REPLICAS].text, sizeof(ret->text),
@@ -60,6 +65,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
     }
 }
 
+/* Returns the first condition of readiness that this node does not meet, or OK. */
 static struct node_ready_result first_unmet(struct node *node)
 {
     struct node_ready_result results[NODE_READY_CHECKS];
@@ -67,6 +73,7 @@ static struct node_ready_result first_unmet(struct node *node)
     node_get_cluster(node, cluster);
     node_check_ready(cluster, results);
     free(cluster);
+
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
         if (results[i].err != OK)
             return results[i];
@@ -78,6 +85,7 @@ void node_get_report(struct node *node, struct arena *arena, struct node_report 
     *ret = (struct node_report){.readiness = first_unmet(node)};
     if (node_key(node) != NULL) /* a simulated node may have none */
         certificate_key_public(node_key(node), ret->public_key);
+
     ret->alarms = arena_alloc(arena, NODE_ALARM_KINDS * sizeof(*ret->alarms));
     ret->alarms_count = node_get_alarms(node, ret->alarms);
     ret->jobs_count = node_list_jobs(node, arena, &ret->jobs);

@@ -38,6 +38,7 @@ void stats_new(struct node *node)
     node->driver->views = views;
     views->readiness.slots_behind = views->readiness.slots_unled = node->groups_count;
     node->publish = publish_groups;
+
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
     for (slot_id i = 0; i < node->groups_count; i++)
@@ -81,6 +82,7 @@ static bool is_current(const struct node *node, const struct raft_status *status
            status->last.index - peer->match <= node->options.replica_lag_threshold;
 }
 
+/* Returns whether `id` is one of these voters, and the others that are current are no majority without it. */
 static bool is_needed_among(const struct node *node, const struct raft_status *status, const node_id *voters,
                             uint32_t count, node_id id)
 {
@@ -93,6 +95,8 @@ static bool is_needed_among(const struct node *node, const struct raft_status *s
     return votes && others <= count / 2;
 }
 
+/* On a leader, sets is_needed for each replica. While the configuration changes, the old and the new voters each
+ * need a majority. */
 static void stats_needed(const struct node *node, const struct raft_status *status, struct node_slot *view)
 {
     const struct raft_config *config = &status->config;
@@ -103,6 +107,7 @@ static void stats_needed(const struct node *node, const struct raft_status *stat
     }
 }
 
+/* Lists the replicas of the slot in the view: this node's own first, and on a leader also those of its peers. */
 static void stats_replicas(const struct group *group, const struct raft_status *status, struct node_slot *view)
 {
     view->replicas_count = 1;
@@ -114,10 +119,12 @@ static void stats_replicas(const struct group *group, const struct raft_status *
     if (status->role != RAFT_LEADER) /* a leader never lags, even if its own write is not durable yet */
         view->replicas[0].lag = status->last.index - status->durable;
     view->replicas[0].checked = (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
+
     for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
         const struct raft_progress_status *peer = &status->peers[i];
         if (peer->peer == status->self)
             continue;
+
         /* A replica that needs an install has no matching log entry, so its applied index counts too. */
         raft_index has = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
@@ -133,6 +140,8 @@ static void stats_replicas(const struct group *group, const struct raft_status *
     }
 }
 
+/* Copies the voters and learners to the view. A node without a replica has no current Raft configuration, so it
+ * takes them from the member table. */
 static void stats_members(const struct group *group, const struct raft_status *status, struct node_slot *view)
 {
     const struct raft_config *config = &status->config;
@@ -157,16 +166,19 @@ static bool is_replaying(const struct group *group)
         return true;
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
+
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
     return group->applied < group->applying || has_new_leader;
 }
 
+/* Copies the state of a group to its view. */
 static void stats_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
     /* The core may have a new leader that ready.c has not seen yet */
     group_note_leader(group, status.leader, status.term);
+
     view->slot = group->slot;
     view->holds = atomic_load(&group->holds);
     view->leader = view->holds ? status.leader : group->reported_leader;
@@ -178,6 +190,7 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->last_index = status.last.index;
     view->log_count = status.last.index - group->base.index;
     view->log_bytes = raft_log_bytes(group);
+
     view->amnesia = status.amnesia && view->holds; /* amnesia never ends on a node without a replica, so hide it */
     view->state = group->state;
     view->leaving = replica_is_leaving(group);
@@ -188,10 +201,12 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->read_only = view->undecided || (replica_is_halted(group) && group_is_only_voter(group));
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
+
     view->wanted_count = group->place.count;
     view->install_bytes = view->install_rows = 0;
     if (status.installing)
         receiver_get_progress(group, &view->install_bytes, &view->install_rows);
+
     stats_members(group, &status, view);
     stats_replicas(group, &status, view);
     stats_needed(group->node, &status, view);
@@ -199,6 +214,7 @@ static void stats_view(struct group *group, struct node_slot *view)
         view->replicas_count = 0;
 }
 
+/* Sets the metrics that only the loop can compute. */
 static void fill_gauges(struct node *node, struct node_metrics *ret)
 {
     ret->unapplied_entries = ret->slots_full = 0;
@@ -207,9 +223,12 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
         ret->unapplied_entries += group->last.index - group->applied;
         ret->slots_full += space_refuses_appends(group);
     }
+
     calls_get_open(node, ret);
     ret->tail_bytes = node->tail_bytes;
     ret->log_max_bytes = node->options.log_max_bytes;
+
+    /* Each part of the node reports its late work. For each kind of work, the most overdue item is kept. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -224,6 +243,7 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     jobs_get_overdue(node->job_table, node->now_ms, ret);
 }
 
+/* Updates the views of the groups that have changed since the last call. */
 static void publish_groups(struct node *node)
 {
     struct views *views = node->driver->views;
@@ -241,6 +261,7 @@ void stats_publish(struct node *node)
 {
     struct node_readiness readiness = members_readiness(node);
     publish_groups(node);
+
     mutex_lock(&node->view_lock);
     node->driver->views->readiness = readiness;
     fill_gauges(node, &node->driver->views->gauges);
@@ -248,6 +269,7 @@ void stats_publish(struct node *node)
     mutex_unlock(&node->view_lock);
 }
 
+/* Reads the counts of the slot only to bring their rows into memory (checked_has_rows). */
 static void read_counts(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
@@ -259,6 +281,8 @@ void stats_slot_call(struct group *group, struct node_call *call)
 {
     if (route_to_leader(group, call) || !checked_has_rows(group, call, read_counts, 0))
         return;
+
+    /* Publish the group first, because node_get_slot reads its view. */
     group_touch(group);
     publish_groups(group->node);
     call->admin = alloc_zero(sizeof(*call->admin));
@@ -272,12 +296,16 @@ static void answer_for_replica(struct group *group, struct node_call *call)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
         item->purged[scope] = purge_get(group, scope);
+
+    /* A node that does not hold the slot says whether its files may still have rows of it. During an install, it is
+     * about to hold the slot. */
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
@@ -293,6 +321,7 @@ static void add_returning(const struct group *group, struct node_admin *admin)
         bool is_listed = false;
         for (uint32_t k = 0; k < admin->items_count; k++)
             is_listed |= admin->items[k].node == id;
+
         if (!is_listed && members_may_return(group, id)) {
             admin->items[admin->items_count++] =
                 (struct node_admin_item){.node = id, .unheard = true, .skipped_reason = "may_return"};
@@ -315,11 +344,13 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
             item->applied = peer->applied;
         }
     }
+
     add_returning(group, admin);
     call->admin = admin;
     proof_finish_call(group, call);
 }
 
+/* The leader asks all replicas with fan_out. Each of them then gets a part of the call, which also arrives here. */
 void stats_replicas_call(struct group *group, struct node_call *call)
 {
     if (call->priv.is_part) {
@@ -341,7 +372,7 @@ static node_id leader_of(const struct node *node, const struct node_slot *view, 
     return view->holds || (peer != NULL && peer_is_up(node, peer, now_ms)) ? view->leader : 0;
 }
 
-/* Call it under view_lock. */
+/* Returns how many voters of the slot are up. Call it under view_lock. */
 static uint32_t count_voters_up(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     uint32_t ret = 0;
@@ -378,12 +409,15 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
         view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node))) {
         return true;
     }
+
+    /* A voter is missing if it is down, or if it is this node and has not received its replica yet. */
     for (uint32_t i = 0; i < view->voters_count; i++) {
         const struct peer *peer = node_find_peer(node, view->voters[i]);
         bool is_coming = !view->holds && view->voters[i] == node->options.id;
         if (peer == NULL || is_coming || !peer_is_up(node, peer, now_ms))
             return true;
     }
+
     for (uint32_t i = 0; i < view->replicas_count; i++) {
         bool is_unknown = view->replicas[i].unheard && !is_in_handover(node, view, now_ms);
         if (view->role == RAFT_LEADER && (view->replicas[i].state == NODE_DOWN || is_unknown ||
@@ -404,6 +438,8 @@ struct node_copies node_get_copies(struct node *node)
         fewest = MIN(fewest, up);
     }
     mutex_unlock(&node->view_lock);
+
+    /* A node that is in no cluster yet has the history 0, and no copies. */
     return (struct node_copies){.wanted = wanted, .up = node_history(node) == 0 ? 0 : fewest};
 }
 
@@ -412,6 +448,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     struct row_applied applied;
     if (slot >= node->groups_count)
         return false;
+
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->slots[slot];
     uint64_t now_ms = node_now_us(node) / 1000;
@@ -419,6 +456,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->in_handover = leader_of(node, ret, now_ms) == 0 && is_in_handover(node, ret, now_ms);
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
+
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -430,6 +468,7 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     struct msg_slot_state state;
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
+
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
@@ -467,11 +506,15 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
     bool was_forbidden = store_forbid_waiting(!may_wait);
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(node->msg, slot, &state, why);
-    if (err == OK) /* a new leader has not heard from a replica that is down, but the slot has recorded this much */
+
+    /* A new leader knows no applied index of a replica that is down. But the slot has recorded an index that all
+     * nodes have applied, so count from there at least. */
+    if (err == OK)
         err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), UINT64_MAX, max, &sum, why);
     if (store_would_have_waited())
         err = why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     store_forbid_waiting(was_forbidden);
+
     *ret_count = sum.count;
     *ret_oldest_ms = sum.oldest_ms;
     return err;
@@ -502,6 +545,7 @@ const struct certificate_key *node_key(const struct node *node)
     return node->world.key;
 }
 
+/* Fills ret->peers, except for the number of slots that each one leads. Call it under view_lock. */
 static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluster *ret)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -515,8 +559,11 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
         (void)snprintf(out->version, sizeof(out->version), "%s", out->self ? LETHE_VERSION : peer->version);
         (void)snprintf(out->zone, sizeof(out->zone), "%s", peer->zone);
         (void)snprintf(out->refusal, sizeof(out->refusal), "%s", peer->refusal);
+
         out->learner = peer->learner;
         out->leaving = peer->state == MEMBERS_LEAVING;
+
+        /* This node has had no handshake with itself, so its own values come from elsewhere. */
         out->incarnation = out->self ? ret->incarnation : peer->incarnation;
         out->feature_level = out->self ? node->options.feature_level : peer->feature_level;
         out->up = peer_is_up(node, peer, now_ms);
@@ -537,12 +584,14 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->boot = identity->boot;
     ret->draining = atomic_load(&node->draining);
     ret->rejection = node_rejection(node);
+
     mutex_lock(&node->view_lock);
     /* Read under the lock, so that no peer's contact_ms is later than now_ms */
     uint64_t now_ms = node_now_us(node) / 1000;
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
+
     ret->self = node->options.id;
     ret->revision = node->published_revision;
     memcpy(ret->identity, node->published_identity, sizeof(ret->identity));
@@ -551,11 +600,13 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->feature_level = node->published_level;
     ret->replica_count = node->published_replica_count;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
+
     cluster_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
     if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node))
         (void)snprintf(ret->notice, sizeof(ret->notice),
                        "the time is unknown until the clocks of a majority agree (nodes that are down: %s)", ret->down);
+
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);
@@ -571,6 +622,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
             ret->peers[p].leaders += leader == ret->peers[p].id;
     }
     mutex_unlock(&node->view_lock);
+
     bool are_all_led = ret->slots_with_leader == ret->slots_total;
     bool is_store_ready = ret->slots_replaying == 0 && ret->slots_halted < ret->slots_total && !ret->is_stalled;
     bool is_accepted = ret->rejection == OK && ret->notice[0] == 0;
@@ -584,12 +636,15 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     struct node_cluster *cluster = arena_alloc(arena, sizeof(*cluster));
     struct node_slot *view = arena_alloc(arena, sizeof(*view));
     *ret = (struct node_leader_plan){.moves = arena_alloc(arena, slots_count * sizeof(*ret->moves))};
+
+    /* A node that is up and not draining may take any number of leaderships, and the others none. */
     node_get_cluster(node, cluster);
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
         ret->nodes[ret->nodes_count] = (struct node_leader_count){.node = peer->id};
         capacity[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
     }
+
     for (uint32_t i = 0; i < slots_count; i++) {
         (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);
@@ -605,6 +660,7 @@ static void histogram_copy(struct stat_histogram *from, struct node_histogram *r
         ret->buckets[i] = atomic_load_explicit(&from->buckets[i], memory_order_relaxed);
 }
 
+/* Reads a counter that another thread may be increasing. */
 static uint64_t shown(const atomic_uint_fast64_t *figure)
 {
     return atomic_load_explicit((atomic_uint_fast64_t *)(uintptr_t)figure, memory_order_relaxed);
@@ -617,6 +673,7 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
 #define X(field, ...) ret->field = store.field;
     NODE_STORE_GAUGES(X)
 #undef X
+
     struct msg_cache_stats channels = msg_cache_stats(node->msg);
     ret->block_hits_total = store.block_hits;
     ret->block_misses_total = store.block_misses;
@@ -624,6 +681,8 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
     ret->channel_misses_total = channels.misses;
     ret->channel_cache_bytes = channels.bytes;
     ret->channel_cache_limit_bytes = channels.limit_bytes;
+
+    /* The store reports 0 for a value that it does not have. */
     ret->disk_soft_free_bytes = TUNED(node, disk_soft_free_bytes);
     if (store.disk_total_bytes == 0)
         ret->disk_total_bytes = ret->disk_free_bytes = ret->disk_soft_free_bytes = NODE_UNKNOWN;
@@ -634,6 +693,7 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
 static void metrics_queues(struct node *node, struct node_metrics *ret)
 {
     calls_get_queue(node, ret);
+
     struct node_link_stats links;
     node->world.link_stats(node->world.arg, &links);
     ret->peer_bytes_sent_total = links.sent_bytes;
@@ -654,9 +714,11 @@ void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
 
 void node_get_metrics(struct node *node, struct node_metrics *ret)
 {
+    /* Begin with the gauges that the loop has published. All other values are read now. */
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->gauges;
     mutex_unlock(&node->view_lock);
+
 #define X(field, ...) ret->field = shown(&node->stats.field);
     NODE_COUNTERS(X)
     NODE_COUNTER_PARTS(X)
@@ -667,6 +729,7 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
 #define X(field, ...) histogram_copy(&node->stats.field, &ret->field);
     NODE_HISTOGRAMS(X)
 #undef X
+
     ret->last_backup_s = node_last_backup_ms(node, NODE_BACKUP_ANY) / 1000;
     ret->last_full_backup_s = node_last_backup_ms(node, NODE_BACKUP_FULL) / 1000;
     metrics_queues(node, ret);

@@ -33,6 +33,7 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
 {
     if (options->submit_max_commands == 0 || options->submit_max_bytes == 0)
         return why_set(why, ERR_BAD_CONFIG, "the bounds of the queue must not be 0");
+
     mutex_lock(&node->driver->tune->lock);
     node->driver->tune->wanted = *options;
     mutex_unlock(&node->driver->tune->lock);
@@ -45,13 +46,17 @@ void tune_take(struct node *node)
 {
     if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed))
         return;
+
     /* Clear the flag before copying, so that a concurrent change is not lost */
     atomic_store(&node->driver->tune->is_wanted, false);
+
+    /* CONFIG_TUNE copies each option that is marked RELOAD from `from` to `to`. */
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
     struct node_options *to = &node->options, *from = &node->driver->tune->wanted;
     CONFIG_TABLE(CONFIG_TUNE, CONFIG_SKIP, CONFIG_SKIP)
     mutex_unlock(&node->driver->tune->lock);
+
     calls_follow_options(node, &before);
     space_follow_options(node, &before);
 }
