@@ -44,6 +44,7 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
         raw = (const struct sockaddr *)&v4;
         len = sizeof(v4);
     }
+
     (void)getnameinfo(raw, len, host, sizeof(host), port, sizeof(port), NI_NUMERICHOST | NI_NUMERICSERV);
     const char *format = raw->sa_family == AF_INET6 ? "[%s]:%s" : "%s:%s";
     (void)snprintf(ret_text, NET_ADDRESS_TEXT_SIZE, format, host, port);
@@ -58,13 +59,18 @@ static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], c
         return why_set(why, ERR_BAD_PARAMETER, "an address of %zu bytes is longer than %d", len,
                        NET_ADDRESS_MAX_BYTES - 1);
     }
+
     memcpy(text_copy, text, len + 1);
     char *colon = strrchr(text_copy, ':');
+
+    /* The port follows the last colon, and is a number up to 65535. */
     if (colon == NULL || colon[1] == '\0' || strspn(colon + 1, "0123456789") != strlen(colon + 1) ||
         strtoul(colon + 1, NULL, 10) > 65535) {
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' must be 'host:port'", text);
     }
     *colon = '\0';
+
+    /* An IPv6 address has colons itself, so it needs brackets. */
     char *host = text_copy;
     if (host[0] == '[' && colon > host + 1 && colon[-1] == ']') {
         colon[-1] = '\0';
@@ -72,11 +78,13 @@ static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], c
     } else if (strchr(host, ':') != NULL) {
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' needs brackets: '[host]:port'", text);
     }
+
     *ret_host = host;
     *ret_port = colon + 1;
     return OK;
 }
 
+/* Resolves "host:port" with getaddrinfo(3) and these flags. Blocks, unless flags has AI_NUMERICHOST. */
 static enum err look_up(const char *text, int flags, struct net_addresses *ret, struct why *why)
 {
     char copy[NET_ADDRESS_MAX_BYTES];
@@ -86,12 +94,14 @@ static enum err look_up(const char *text, int flags, struct net_addresses *ret, 
         return err;
     if (host[0] == '\0' && !(flags & AI_PASSIVE))
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' has no host", text);
+
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     hints.ai_flags = flags | AI_NUMERICSERV;
     struct addrinfo *list = NULL;
     int failed = getaddrinfo(host[0] == '\0' ? NULL : host, port, &hints, &list);
     if (failed != 0)
         return why_set(why, ERR_BAD_PARAMETER, "cannot resolve host '%s': %s", host, gai_strerror(failed));
+
     *ret = (struct net_addresses){0};
     for (struct addrinfo *at = list; at != NULL && ret->count < NET_ADDRESSES_MAX; at = at->ai_next) {
         struct net_address *item = &ret->items[ret->count++];
@@ -119,6 +129,7 @@ bool net_address_of_caller(const char *remote, const char *configured, struct ne
     const char *port = strrchr(configured, ':');
     if (port == NULL || look_up(configured, AI_NUMERICHOST, &found, NULL) == OK)
         return false;
+
     (void)snprintf(text, sizeof(text), "%.*s%s", (int)(strrchr(remote, ':') - remote), remote, port);
     if (look_up(text, AI_NUMERICHOST, &found, NULL) != OK)
         return false;
@@ -137,6 +148,7 @@ static void lookup_unref(struct net_lookup *lookup)
     }
 }
 
+/* Passes the result of a lookup to on_done, unless the lookup was cancelled meanwhile. Thread: loop */
 static void on_answer(void *arg)
 {
     struct net_lookup *lookup = arg;
@@ -149,6 +161,7 @@ static void on_answer(void *arg)
     lookup_unref(lookup);
 }
 
+/* The thread of a lookup: resolves the name, and posts the result to the loop. */
 static void *answer_thread(void *arg)
 {
     struct net_lookup *lookup = arg;
@@ -157,6 +170,8 @@ static void *answer_thread(void *arg)
     enum err err = look_up(lookup->text, AI_ADDRCONFIG, &found, &why);
     if (err != OK) /* AI_ADDRCONFIG finds nothing in a container that has only a loopback address */
         err = look_up(lookup->text, 0, &found, &why);
+
+    /* Post under the lock, so that the lookup cannot be cancelled and the loop freed in between. */
     mutex_lock(&lookup->lock);
     lookup->err = err;
     lookup->why = why;
@@ -166,6 +181,7 @@ static void *answer_thread(void *arg)
     if (is_wanted)
         net_post(lookup->loop, on_answer, lookup); /* passes the reference of the thread */
     mutex_unlock(&lookup->lock);
+
     if (!is_wanted)
         lookup_unref(lookup);
     return NULL;
@@ -174,11 +190,13 @@ static void *answer_thread(void *arg)
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why)
 {
+    /* A numeric address needs no thread, and neither does a malformed one. */
     *ret_err = look_up(text, AI_NUMERICHOST, ret, why);
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
     if (*ret_err == OK || split(text, copy, &host, &port, NULL) != OK || host[0] == '\0')
         return NULL;
+
     struct net_lookup *lookup = alloc_zero(sizeof(*lookup));
     mutex_init(&lookup->lock);
     lookup->refs = 2;
@@ -186,6 +204,7 @@ struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, 
     lookup->on_done = on_done;
     lookup->arg = arg;
     memcpy(lookup->text, text, strlen(text) + 1);
+
     pthread_t thread;
     int failed = pthread_create(&thread, NULL, answer_thread, lookup);
     if (failed != 0) {

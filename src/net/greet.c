@@ -40,6 +40,7 @@ void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t la
         .zone = bytes_of_string(net->zone),
         .starts = bytes_of(net->starts, net->starts_len),
     };
+
     memcpy(ret->nonce, net->nonce, sizeof(ret->nonce));
     memcpy(ret->name, net->name, NAME_SIZE);
     if (net->events.get_standing != NULL)
@@ -70,6 +71,7 @@ static struct net_peer *find_named(const struct net *net, const char *name, uint
     return ret;
 }
 
+/* Returns the configured address of the node with this name, which may be this node. Returns "" if it is unknown. */
 static const char *address_of(const struct net *net, const char *name)
 {
     if (strcmp(name, net->name) == 0)
@@ -88,6 +90,7 @@ static void explain_address_conflict(const struct net *net, const char *found, c
 {
     const char *of_found = address_of(net, found), *of_expected = address_of(net, expected);
     bool is_shared = of_found[0] != 0 && strcmp(of_found, of_expected) == 0;
+
     if (is_blank && (is_shared || of_found[0] == 0 || of_expected[0] == 0)) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
@@ -107,12 +110,14 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
                                  struct why *why)
 {
     const char *node = hello->name, *self = net->name;
+
     if (hello_common_version(hello) == 0) {
         (void)why_set(why, ERR_WRONG_FORMAT,
                       "node %s has protocol versions %u to %u, node %s has %d to %d: upgrade one version at a time",
                       node, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
         return net_greet_refuse(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
     }
+
     if (!bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id))) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %s belongs to cluster '%.*s', node %s to '%s': check 'cluster.id' "
@@ -121,6 +126,8 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
                       net->cluster_id);
         return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
+
+    /* The nonce is random for each start, so it tells this process from another one with the same name. */
     if (strcmp(node, self) == 0) {
         bool is_own_process = memcmp(hello->nonce, net->nonce, sizeof(net->nonce)) == 0;
         (void)why_set(why, ERR_WRONG_IDENTITY,
@@ -129,6 +136,8 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
                       self);
         return net_greet_refuse(net, NET_REFUSAL_SELF, ERR_WRONG_IDENTITY);
     }
+
+    /* Each side must have reached the node that it wanted to reach. */
     bool is_blank = cluster_identity_is_none(&net->identity),
          is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(node, expected->name) != 0) {
@@ -141,6 +150,7 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
                                  is_blank && !is_peer_blank, why);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
+
     if (hello->slot_count != net->slot_count) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %s has %u slots, node %s has %u: 'cluster.slot_count' must be the "
@@ -165,12 +175,14 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
     const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
     if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
         return OK;
+
     if (cluster_identity_is_relative(own, theirs)) { /* a handshake cannot tell which is right, so give no advice */
         bool is_later = cluster_identity_is_later(theirs, own);
         (void)why_set(why, ERR_WRONG_IDENTITY, "a restore has put node %s into another cluster than node %s",
                       is_later ? hello->name : net->name, is_later ? net->name : hello->name);
         return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
+
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %s has data of the cluster %s, node %s of the cluster %s: stop the wrong one, move its data "
                   "directory aside, and start it",
@@ -185,6 +197,8 @@ static bool continues(const struct net_peer *peer, uint64_t met, const struct he
 {
     if (!peer->has_nonce || hello->boot <= met || hello->boot - met > hello->starts.len / HELLO_START_BYTES)
         return true;
+
+    /* The list begins with the start before the current one. */
     const uint8_t *start = hello->starts.data + (hello->boot - met - 1) * HELLO_START_BYTES;
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
@@ -196,6 +210,8 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
 {
     const char *node = hello->name;
     uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
+
+    /* The top of this file explains the four checks. */
     if (incarnation != 0 && hello->incarnation != incarnation) {
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has a new data directory (%016llx, was %016llx): " START_EMPTY,
                       node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
@@ -203,12 +219,14 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_greet_refuse(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
+
     if (hello->boot < boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s is at start %llu, but was at %llu: its data directory is an old copy; " START_EMPTY,
                       node, (unsigned long long)hello->boot, (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
+
     if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
         (void)why_set(
             why, ERR_OLD_DIRECTORY,
@@ -216,6 +234,7 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
             (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
+
     if (!continues(peer, boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %llu: its data directory is an old copy; " START_EMPTY, node,
@@ -225,20 +244,25 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
     return OK;
 }
 
+/* Returns whether the HELLO has the incarnation, start counter and nonce that this node knows already. */
 static bool is_known(const struct net_peer *peer, const struct hello *hello)
 {
     return COUNT_OF(peer->incarnation) == hello->incarnation && COUNT_OF(peer->boot) == hello->boot &&
            peer->has_nonce && memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
 }
 
+/* Has the owner store the peer's incarnation, start counter and nonce (on_peer_learn), if they are new. Nothing is
+ * stored about a peer that is not in the member table. */
 static enum err remember(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
     if (net->events.on_peer_learn == NULL || peer->is_newer || is_known(peer, hello))
         return OK;
+
     struct net_identity identity = {
         .id = peer->id, .incarnation = hello->incarnation, .boot = hello->boot, .feature_level = hello->feature_level};
     _Static_assert(sizeof(identity.nonce) == sizeof(hello->nonce), "the handshake's nonce");
     memcpy(identity.nonce, hello->nonce, sizeof(identity.nonce));
+
     struct why own = {0};
     enum err err = net->events.on_peer_learn(&identity, &own, net->events.arg);
     if (err == OK)
@@ -266,6 +290,7 @@ static const struct net_peer *find_address(const struct net *net, struct bytes a
     return NULL;
 }
 
+/* Refuses a handshake because the node called `name` has the id `id`, while one side expected the id `other`. */
 static enum err refuse_id(struct net *net, const char *name, node_id id, node_id other, struct why *why)
 {
     (void)why_set(why, ERR_WRONG_IDENTITY,
@@ -285,6 +310,8 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
                       (unsigned)hello->node);
         return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
+
+    /* The sender's id must belong to the sender's name. */
     const char *owner = hello->name;
     if (hello->node == net->self)
         owner = net->name;
@@ -294,6 +321,8 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
         (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, owner);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
+
+    /* The sender must also know this node by the right id, unless it names no receiver. */
     return hello->to == 0 || hello->to == net->self ? OK : refuse_id(net, net->name, net->self, hello->to, why);
 }
 
@@ -301,20 +330,28 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
                          struct net_peer **ret_peer, struct why *why)
 {
     struct net *net = link->net;
+
+    /* A node is blank while it belongs to no cluster. Its ids are provisional, so the sender is then found by its
+     * name. */
     bool is_blank = cluster_identity_is_none(&net->identity),
          is_peer_blank = cluster_identity_is_none(&hello->identity);
     bool has_ids = !is_blank && !is_peer_blank;
     struct net_peer *peer =
         has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
     *ret_peer = peer;
+
     enum err err = check_certificate(link, hello, why);
     /* A relative is reported even if it expects another name here: a restore may rename the nodes. */
     bool is_relative = err == OK && cluster_identity_is_relative(&net->identity, &hello->identity);
     if (err == OK)
         err = check_compatible(net, hello, expected, why);
+
+    /* Report the caller before the remaining checks: a blank node must learn that a cluster exists even if it
+     * refuses. */
     bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
     if ((err == OK || is_relative) && is_call && !is_peer_blank && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
+
     if (err == OK)
         err = check_cluster(net, hello, why);
     if (err == OK && has_ids)
@@ -323,6 +360,9 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         err = refuse_id(net, hello->name, peer != NULL ? peer->id : hello->node, expected->id, why);
     if (err != OK)
         return err;
+
+    /* The sender may be no member. A blank one at the address of a member is meant to replace it. One that belongs
+     * to this cluster may know a newer member table. */
     const struct net_peer *replaced = is_peer_blank && !is_blank ? find_address(net, hello->peer_address) : NULL;
     if (peer == NULL && replaced != NULL) {
         explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address, true, why);
@@ -336,6 +376,7 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
                       net->name);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
+
     /* A node without a cluster does not vote or store entries yet, so it need not check the peer's data directory. */
     if (is_blank)
         return OK;

@@ -24,6 +24,7 @@ struct event_base *net_loop_base(struct net_loop *loop); /* borrowed */
  * Thread: loop */
 void net_loop_poll_again(struct net_loop *loop);
 
+/* A number that the loop writes, and that any thread may read for the status. */
 typedef atomic_uint_fast64_t net_count;
 #define COUNT(counter, more) atomic_fetch_add_explicit(&(counter), (more), memory_order_relaxed)
 #define COUNT_SET(counter, value) atomic_store_explicit(&(counter), (value), memory_order_relaxed)
@@ -65,7 +66,7 @@ struct net_peer {
     struct net_addresses known;          /* the result of the last successful lookup of `address` */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
-    struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, by lane */
+    struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, at the index lane - 1 */
     struct net_peer_info info;        /* from the last HELLO; strings under net->lock */
     bool has_nonce;
     uint8_t nonce[HELLO_NONCE_BYTES];
@@ -82,12 +83,14 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member, 
 void net_peer_free(struct net_peer *peer);
 /* Updates the peer from its member table entry. Reconnects at once if the address has changed. */
 void net_peer_update(struct net_peer *peer, const struct net_member *member);
+/* Begins to connect to the peer, as soon as the loop runs. */
 void net_peer_start(struct net_peer *peer);
 /* Discards the peer's known incarnation, start counter and nonce, closes all connections with it, and reconnects. */
 void net_peer_reset(struct net_peer *peer);
 /* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
  * lane. */
 void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version);
+/* Detaches an accepted link that has closed from the peer. */
 void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why);
 /* Handles a frame from an accepted, open link. */
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);
@@ -106,8 +109,8 @@ MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hel
                                   struct net_peer **ret_peer, struct why *why);
 /* Counts a refusal and returns err. */
 enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err);
-/* Whether the HELLO is from a relative of this node's cluster. With TLS, the node must have a
- * certificate for its name. */
+/* Returns whether the HELLO is from a relative of this node's cluster: a restore has made one of the two clusters from
+ * the other. With TLS, the node must have a TLS certificate for its name. */
 bool net_greet_is_relative(const struct net_link *link, const struct hello *hello);
 
 /* ---- probe.c --------------------------------------------------------------------------------------- */

@@ -42,17 +42,21 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 
 static void link_destroy(struct net_link *link)
 {
+    /* An accepted link counts as pending until its handshake has succeeded. */
     if (!link->is_ours)
         link->net->pending_count -= link->peer_was_known ? 0 : 1;
+
     list_remove(&link->item);
     frame_reader_done(&link->reader);
     evbuffer_free(link->ready);
     if (link->bev != NULL)
         bufferevent_free(link->bev);
+
     link->magic = 0;
     free(link);
 }
 
+/* Begins a callback. Until link_leave, closing the link does not free it. */
 static void link_enter(struct net_link *link)
 {
     assert(!link->is_busy && !link->is_closed);
@@ -82,6 +86,8 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
 {
     if (link->is_closed)
         return;
+
+    /* The link must outlive on_closed. If a callback is running already, its link_leave frees the link. */
     link->is_closed = true;
     bool was_busy = link->is_busy;
     link->is_busy = true;
@@ -100,20 +106,25 @@ static void link_close_text(struct net_link *link, enum net_close cause, enum er
 
 /* ---- reading -------------------------------------------------------------------------------------- */
 
+/* Handles a PING or PONG. A ping has the sender's clock and the pong returns it, which gives the round trip time. */
 static enum err take_ping(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if ((frame->kind == FRAME_PONG) != link->is_ours)
         return why_set(why, ERR_BAD_FORMAT, "a ping from the accepting side, or a pong from the connecting side");
+
     uint64_t number = 0;
     enum err err = frame_decode_ping(frame->body, &number, why);
     if (err != OK)
         return err;
+
     if (link->is_ours) {
         uint64_t now_us = clock_mono_us();
         if (link->peer != NULL && number <= now_us)
             COUNT_SET(link->peer->round_trip_us, now_us - number);
         return OK;
     }
+
+    /* Without this limit, a peer could fill this node's memory with pongs. */
     if (net_link_waiting_bytes(link) > NET_ANSWER_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "the peer sends pings but does not read the replies");
     struct buf buf = BUF_INIT;
@@ -123,6 +134,7 @@ static enum err take_ping(struct net_link *link, const struct frame *frame, stru
     return OK;
 }
 
+/* Handles the complete frames that have arrived. Closes the link if one is invalid. */
 static void take_frames(struct net_link *link)
 {
     while (!link->is_closed && link->state != NET_LINK_ENDING) {
@@ -132,6 +144,7 @@ static void take_frames(struct net_link *link)
         enum err err = frame_reader_next(&link->reader, &frame, &has_frame, &why);
         if (err == OK && !has_frame)
             return;
+
         if (err == OK) {
             bool is_ping = frame.kind == FRAME_PING || frame.kind == FRAME_PONG;
             err = is_ping ? take_ping(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
@@ -152,6 +165,7 @@ static void count_received(struct net_link *link, size_t bytes)
     }
 }
 
+/* Closes the link after an error of its socket. A reset of an open link means that the other side has closed it. */
 static void close_failed(struct net_link *link, int error)
 {
     bool is_gone = link->state == NET_LINK_OPEN && (error == ECONNRESET || error == EPIPE);
@@ -167,6 +181,8 @@ static void read_more(struct net_link *link)
         net_loop_poll_again(link->net->loop);
         return;
     }
+
+    /* A short read means that the socket is empty. The limit keeps this link from starving the others. */
     uint8_t part[DIRECT_READ_BYTES];
     ssize_t len = sizeof(part);
     for (size_t total = 0; !link->is_closed && len == sizeof(part) && total < NET_READ_BYTES; total += sizeof(part)) {
@@ -187,10 +203,14 @@ static void on_read(struct bufferevent *bev, void *arg)
     CAST_OBJ(link, arg, LINK_MAGIC);
     struct evbuffer *input = bufferevent_get_input(bev);
     link_enter(link);
+
     count_received(link, evbuffer_get_length(input));
+
+    /* If libevent has read as much as it ever does, the socket probably has more. */
     bool has_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
+
     while (!link->is_closed && evbuffer_get_length(input) > 0) {
         struct evbuffer_iovec part;
         (void)evbuffer_peek(input, -1, NULL, &part, 1);
@@ -199,6 +219,7 @@ static void on_read(struct bufferevent *bev, void *arg)
         (void)evbuffer_drain(input, part.iov_len);
         take_frames(link);
     }
+
     if (has_more)
         read_more(link);
     (void)link_leave(link);
@@ -206,6 +227,7 @@ static void on_read(struct bufferevent *bev, void *arg)
 
 /* ---- events --------------------------------------------------------------------------------------- */
 
+/* Called by libevent when the output buffer has drained to its low watermark. */
 static void on_write(struct bufferevent *bev, void *arg)
 {
     (void)bev;
@@ -221,17 +243,20 @@ static void on_write(struct bufferevent *bev, void *arg)
     (void)link_leave(link);
 }
 
-/* Checks the certificate of the other side after the TLS handshake. Returns false if the link was closed. */
+/* Checks the TLS certificate of the other side after the TLS handshake. Returns false if the link was closed. */
 static bool take_certificate(struct net_link *link)
 {
     struct why why = {0};
     if (link->session == NULL)
         return true;
+
+    /* The name of the node is not known before its HELLO, so any node of this cluster passes here. */
     enum err err = net_tls_check(link->net->tls, link->session, NULL, &why);
     if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
         err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
     if (err == OK)
         return true;
+
     (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, err);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return false;
@@ -256,19 +281,24 @@ static unsigned long take_tls_error(struct net_link *link)
     unsigned long ret = 0, error;
     if (link->session == NULL)
         return 0;
+
     while ((error = bufferevent_get_openssl_error(link->bev)) != 0)
         ret = net_tls_is_error(error) ? error : ret;
     return ret;
 }
 
+/* Called by libevent when the connection is established, has ended, or has failed. */
 static void on_event(struct bufferevent *bev, short what, void *arg)
 {
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
     if (link->is_connecting_now)
         return; /* net_link_connect returns this failure to its caller */
+
+    /* Take the error of the socket first, because later calls may overwrite errno. */
     int error = EVUTIL_SOCKET_ERROR();
     unsigned long tls_error = take_tls_error(link);
+
     link_enter(link);
     if (what & BEV_EVENT_CONNECTED) {
         if (take_certificate(link)) {
@@ -308,6 +338,7 @@ static struct bufferevent *new_bufferevent(struct net_link *link, int fd)
     struct event_base *base = net_loop_base(link->net->loop);
     if (link->net->tls == NULL)
         return bufferevent_socket_new(base, fd, BEV_OPT_CLOSE_ON_FREE);
+
     link->session = net_tls_session(link->net->tls);
     struct bufferevent *ret = bufferevent_openssl_socket_new(
         base, fd, link->session, link->is_ours ? BUFFEREVENT_SSL_CONNECTING : BUFFEREVENT_SSL_ACCEPTING,
@@ -316,6 +347,7 @@ static struct bufferevent *new_bufferevent(struct net_link *link, int fd)
     return ret;
 }
 
+/* Creates a link for the socket, and takes ownership of fd. is_ours: this node connects, rather than accepts. */
 static struct net_link *link_new_take(struct net *net, const struct net_link_owner *owner, int fd, bool is_ours)
 {
     struct net_link *link = alloc_zero(sizeof(*link));
@@ -326,9 +358,11 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
     link->opened_ms = link->heard_ms = link->pinged_ms = clock_mono_ms();
     link->ready = evbuffer_new();
     frame_reader_init(&link->reader);
+
     list_append(&net->links, &link->item);
     if (!is_ours)
         net->pending_count++;
+
     set_socket_options(net, fd);
     link->bev = new_bufferevent(link, fd);
     bufferevent_setcb(link->bev, on_read, on_write, on_event, link);
@@ -344,19 +378,24 @@ enum err net_link_connect(struct net *net, const struct net_link_owner *owner, c
     int fd = socket(address->raw.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return why_set(why, ERR_IO, "no socket: %s", strerror(errno));
+
     struct net_link *link = link_new_take(net, owner, fd, true);
     const struct sockaddr *raw = (const struct sockaddr *)&address->raw;
     net_address_format(raw, address->len, link->remote);
     link->state = NET_LINK_CONNECTING;
+
+    /* libevent may call on_event from within this call, before the caller has the link. */
     link->is_connecting_now = true;
     errno = 0;
     int failed = bufferevent_socket_connect(link->bev, raw, (int)address->len);
     link->is_connecting_now = false;
+
     if (failed != 0) {
         (void)why_set(why, ERR_IO, "cannot connect: %s", strerror(errno));
         link_destroy(link);
         return ERR_IO;
     }
+
     *ret_link = link;
     return OK;
 }
@@ -375,9 +414,12 @@ void net_link_open(struct net_link *link)
 {
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
+
     if (!link->is_ours && !link->peer_was_known)
         link->net->pending_count--;
     link->peer_was_known = true;
+
+    /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
     /* A new member may send large packets before it sends the member table, so they must not close the link. */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
@@ -394,6 +436,7 @@ static bool write_ready(struct net_link *link)
         (void)bufferevent_write_buffer(link->bev, link->ready);
         return false;
     }
+
     while (evbuffer_get_length(link->ready) > 0) {
         if (evbuffer_write(link->ready, fd) <= 0) {
             /* The socket is full or has an error: the bufferevent handles both. */
@@ -404,6 +447,7 @@ static bool write_ready(struct net_link *link)
     return true;
 }
 
+/* Moves complete frames from the send queue to `out`, up to NET_AHEAD_BYTES in `out`. Returns the bytes moved. */
 static size_t pump_into(struct net_link *link, struct net_sendq *sendq, struct evbuffer *out)
 {
     size_t given = net_sendq_move(sendq, out, NET_AHEAD_BYTES);
@@ -416,6 +460,9 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
 {
     if (link->state != NET_LINK_OPEN || link->is_closed)
         return;
+
+    /* Write directly to the socket while it takes everything. If the bufferevent has data, new frames must go behind
+     * it. */
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         bool is_direct = evbuffer_get_length(output) == 0;
@@ -423,6 +470,7 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
         if (given == 0 || !is_direct || !write_ready(link))
             return;
     }
+
     /* The socket could take more, but leave the rest to the event loop, so that other links are not starved. */
     (void)pump_into(link, sendq, output);
 }
@@ -431,11 +479,14 @@ void net_link_write(struct net_link *link, struct bytes bytes)
 {
     if (link->is_closed)
         return;
+
+    /* If the bufferevent has data, the frame must go behind it. */
     link->given_bytes += bytes.len;
     if (net_link_waiting_bytes(link) > 0) {
         (void)bufferevent_write(link->bev, bytes.data, bytes.len);
         return;
     }
+
     int failed = evbuffer_add(link->ready, bytes.data, bytes.len);
     assert(failed == 0);
     (void)write_ready(link);
@@ -443,8 +494,11 @@ void net_link_write(struct net_link *link, struct bytes bytes)
 
 void net_link_write_last(struct net_link *link, struct bytes bytes)
 {
+    /* With the watermark 0, on_write runs only when everything is written. It then ends the stream. */
     bufferevent_setwatermark(link->bev, EV_WRITE, 0, 0);
     net_link_write(link, bytes);
+
+    /* From here on, opened_ms is the start of the NET_GOODBYE_MS. */
     link->state = NET_LINK_ENDING;
     link->opened_ms = clock_mono_ms();
     if (net_link_waiting_bytes(link) == 0)
@@ -465,18 +519,23 @@ bool net_link_is_drained(const struct net_link *link)
 
 /* ---- time ----------------------------------------------------------------------------------------- */
 
+/* Closes an open link that has been silent for too long, and otherwise sends a ping if one is due. */
 static void check_open(struct net_link *link, uint64_t now_ms)
 {
+    /* A long transfer delays the pings and so their replies. Progress in writing a full buffer therefore counts as a
+     * sign of life. */
     size_t waiting = net_link_waiting_bytes(link);
     uint64_t written = link->given_bytes - waiting;
     if (waiting > 0 && written > link->written_bytes)
         link->heard_ms = now_ms;
     link->written_bytes = written;
+
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);
         link_close_text(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "no data from the peer for too long");
         return;
     }
+
     if (link->is_ours && now_ms >= link->pinged_ms + link->net->ping_ms) {
         link->pinged_ms = now_ms;
         struct buf buf = BUF_INIT;
@@ -491,6 +550,7 @@ bool net_link_close_revoked(struct net_link *link)
     struct why why = {0};
     if (link->session == NULL || !net_tls_is_revoked(link->net->tls, link->session, &why))
         return false;
+
     (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return true;
@@ -500,6 +560,7 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
 {
     link->heard_ms += pause_ms;
     link->opened_ms += pause_ms;
+
     switch (link->state) {
     case NET_LINK_CONNECTING:
     case NET_LINK_GREETING:

@@ -13,6 +13,7 @@
 #include "net/inner.h"
 #include "sys/log.h"
 
+/* Completes the reply with this node's HELLO, sends it, and ends the link. */
 static void reply_and_close(struct net_link *link, struct hello_reply reply)
 {
     net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &reply.hello);
@@ -29,6 +30,8 @@ static void refuse(struct net_link *link, enum err err, const struct why *why)
     reply_and_close(link, (struct hello_reply){.err = err, .text = bytes_of_string(why->text)});
 }
 
+/* Handles the first frame of an accepted link. Returns an error only for invalid data: a refused link stays open
+ * until its refusal is sent. */
 static enum err take_hello(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if (frame->kind != FRAME_HELLO)
@@ -37,6 +40,7 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
     enum err err = hello_decode(frame->body, &hello, why);
     if (err != OK)
         return err;
+
     struct net_peer *peer = NULL;
     struct why own = {0};
     err = net_greet_check(link, &hello, NULL, &peer, &own);
@@ -62,6 +66,7 @@ static enum err take_refusal(struct net_link *link, const struct frame *frame, s
         return err;
     if (reply.err == OK)
         return why_set(why, ERR_BAD_FORMAT, "an unexpected reply to a handshake");
+
     struct why theirs;
     (void)why_set(&theirs, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
     COUNT(link->net->refused_there, 1);
@@ -111,6 +116,7 @@ static const struct net_link_owner in_owner = {
     .on_closed = on_in_closed,
 };
 
+/* Returns whether the link comes from the host of this address. The ports may differ. */
 static bool has_host(const struct net_link *link, const struct net_address *address)
 {
     char text[NET_ADDRESS_TEXT_SIZE];
@@ -119,6 +125,7 @@ static bool has_host(const struct net_link *link, const struct net_address *addr
     return strncmp(text, link->remote, host_len) == 0;
 }
 
+/* Returns whether the link comes from a host at which this node tries to reach a member. */
 static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
@@ -131,20 +138,23 @@ static bool is_from_peer(const struct net_link *link)
     return false;
 }
 
-/* Closes one connection that has not sent a valid HELLO. */
+/* Closes one connection that has not sent a valid HELLO: the oldest from an unknown host, or else the oldest of all. */
 static void close_oldest_pending(struct net *net)
 {
+    /* The list of links is in the order of their creation. */
     struct net_link *oldest = NULL;
     for (struct list *item = net->links.next; item != &net->links; item = item->next) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
         if (link->is_ours || link->peer_was_known)
             continue;
+
         bool is_unknown_host = !is_from_peer(link);
         if (oldest == NULL || is_unknown_host)
             oldest = link;
         if (is_unknown_host)
             break;
     }
+
     assert(oldest != NULL);
     log_every(1000, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
               "address=%s connections=%u", oldest->remote, net->pending_count);
@@ -182,6 +192,7 @@ static void on_accept_pause_over(void *arg)
     (void)evconnlistener_enable(net->listener);
 }
 
+/* Sets net->port to the port that the socket is bound to. With port 0 in the address, the system has chosen it. */
 static enum err read_port(struct net *net, int fd, struct why *why)
 {
     struct sockaddr_storage own = {0};
@@ -200,6 +211,7 @@ static int bind_both(const struct net_address *any)
     int off = 0, on = 1;
     address.sin6_port = any->raw.ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)&any->raw)->sin6_port
                                                        : ((const struct sockaddr_in *)&any->raw)->sin_port;
+
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && (setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) != 0 ||
                     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
@@ -219,6 +231,8 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
     enum err err = net_address_of_listener(text, &address, why);
     if (err != OK)
         return err;
+
+    /* For an empty host, try one socket for both IPv6 and IPv4. Otherwise libevent binds the address. */
     unsigned flags = LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC | LEV_OPT_REUSEABLE;
     struct event_base *base = net_loop_base(net->loop);
     int fd = text[0] == ':' ? bind_both(&address) : -1;
@@ -230,6 +244,7 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
         close(fd);
     if (net->listener == NULL)
         return why_set(why, ERR_IO, "cannot listen on '%s': %s", listen, strerror(errno));
+
     evconnlistener_set_error_cb(net->listener, on_accept_error);
     net_timer_init(&net->accept_timer, net->loop, on_accept_pause_over, net);
     return read_port(net, evconnlistener_get_fd(net->listener), why);

@@ -28,6 +28,7 @@
 
 enum { LOOP_MAGIC = 0x4c4f4f50, SLEEP_MAX_MS = 60000, POLLS_MAX = 64 };
 
+/* A call that net_post has queued. */
 struct net_job {
     void (*fn)(void *arg);
     void *arg;
@@ -50,6 +51,7 @@ struct net_loop {
     struct thread thread;
 };
 
+/* The realloc function for libevent. It always asks for at least one byte. */
 static void *event_resize(void *ptr, size_t size)
 {
     return alloc_resize(ptr, size == 0 ? 1 : size, 1);
@@ -75,11 +77,13 @@ static void on_wake_event(evutil_socket_t fd, short what, void *arg)
     (void)fd, (void)what, (void)arg; /* only needed to wake up the loop */
 }
 
+/* Creates the eventfd and the event base. After an error, net_loop_free frees what was created. */
 static enum err loop_open(struct net_loop *loop, struct why *why)
 {
     loop->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (loop->event_fd < 0)
         return why_set(why, ERR_IO, "eventfd: %s", strerror(errno));
+
     struct event_config *config = event_config_new();
     event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK);
     event_config_require_features(config, EV_FEATURE_ET);
@@ -87,6 +91,7 @@ static enum err loop_open(struct net_loop *loop, struct why *why)
     event_config_free(config);
     if (loop->base == NULL)
         return why_set(why, ERR_IO, "cannot create an event loop: %s", strerror(errno));
+
     loop->wake_event = event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
     loop->deadline_event = event_new(loop->base, -1, 0, on_wake_event, NULL);
     if (event_add(loop->wake_event, NULL) != 0)
@@ -98,12 +103,14 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     (void)pthread_once(&once, event_setup);
+
     struct net_loop *loop = alloc_zero(sizeof(*loop));
     loop->magic = LOOP_MAGIC;
     loop->on_turn = on_turn;
     loop->arg = arg;
     mutex_init(&loop->lock);
     loop->last_job = &loop->first_job;
+
     enum err err = loop_open(loop, why);
     if (err != OK) {
         net_loop_free(loop);
@@ -113,15 +120,19 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
     return OK;
 }
 
+/* Runs the calls that net_post has queued. */
 static void run_jobs(struct net_loop *loop)
 {
     if (!atomic_exchange(&loop->has_jobs, false))
         return;
+
+    /* Take the whole list, and run it without the lock, because a job may post another one. */
     mutex_lock(&loop->lock);
     struct net_job *job = loop->first_job;
     loop->first_job = NULL;
     loop->last_job = &loop->first_job;
     mutex_unlock(&loop->lock);
+
     while (job != NULL) {
         struct net_job *next = job->next;
         job->fn(job->arg);
@@ -135,8 +146,11 @@ void net_loop_free(struct net_loop *loop)
     if (loop == NULL)
         return;
     assert(!loop->thread.is_started);
+
+    /* A job may post another one. */
     while (atomic_load(&loop->has_jobs))
         run_jobs(loop);
+
     if (loop->wake_event != NULL) {
         event_free(loop->wake_event);
         event_free(loop->deadline_event);
@@ -168,11 +182,17 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
         struct timeval left = {(time_t)(left_ms / 1000), (suseconds_t)(left_ms % 1000 * 1000)};
         (void)event_add(loop->deadline_event, &left);
     }
+
+    /* Set is_asleep before is_wanted is read, so that no wake-up is lost (see the top of this file). */
     atomic_store(&loop->is_asleep, true);
     loop_poll(loop, deadline_ms > now_ms && !atomic_load(&loop->is_wanted));
     atomic_store(&loop->is_asleep, false);
+
+    /* With TLS, each poll reads only a little from a socket (net_loop_poll_again). Collect more before the turn. */
     for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
         loop_poll(loop, false);
+
+    /* The turn that follows serves all wake-ups so far. */
     (void)atomic_exchange(&loop->is_wanted, false);
 }
 
@@ -190,6 +210,7 @@ void net_loop_run(struct net_loop *loop)
 {
     thread_claim(&loop->owner);
     block_pipe_signal();
+
     for (;;) {
         run_jobs(loop);
         uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : UINT64_MAX;
@@ -197,6 +218,7 @@ void net_loop_run(struct net_loop *loop)
             break;
         loop_wait(loop, deadline_ms);
     }
+
     thread_release(&loop->owner);
 }
 
@@ -237,8 +259,10 @@ void net_loop_join(struct net_loop *loop)
 
 void net_loop_wake(struct net_loop *loop)
 {
+    /* No write is needed if a turn is requested already, or if the loop is awake. */
     if (atomic_exchange(&loop->is_wanted, true) || !atomic_exchange(&loop->is_asleep, false))
         return;
+
     uint64_t one = 1;
     ssize_t put;
     do {
@@ -258,11 +282,13 @@ void net_post(struct net_loop *loop, void (*fn)(void *arg), void *arg)
     struct net_job *job = alloc_zero(sizeof(*job));
     job->fn = fn;
     job->arg = arg;
+
     mutex_lock(&loop->lock);
     *loop->last_job = job;
     loop->last_job = &job->next;
     atomic_store(&loop->has_jobs, true);
     mutex_unlock(&loop->lock);
+
     net_loop_wake(loop);
 }
 

@@ -40,6 +40,7 @@ struct net_peer *net_find_peer(const struct net *net, node_id id)
 
 /* ---- start and stop ------------------------------------------------------------------------------- */
 
+/* Checks the timeouts of all links. After the TLS files were reloaded, also closes links with a revoked certificate. */
 static void check_links(struct net *net)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -47,6 +48,7 @@ static void check_links(struct net *net)
     /* If this process was suspended, its peers only seem silent: their data is still unread. Discount that time. */
     uint64_t pause_ms = late_ms > 3 * NET_CHECK_MS ? late_ms - NET_CHECK_MS : 0;
     net->checked_ms = now_ms;
+
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
     LIST_EACH (item, &net->links) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
@@ -60,8 +62,10 @@ static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
 {
     if (outlet->link == NULL)
         return 0;
+
     size_t waiting = net_sendq_bytes(&outlet->sendq, NET_URGENT) + net_sendq_bytes(&outlet->sendq, NET_BULK) +
                      net_link_waiting_bytes(outlet->link);
+
     if (outlet->lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OPEN && waiting == 0 &&
         now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS) {
         net_link_free(outlet->link);
@@ -73,14 +77,16 @@ static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Reports the peers that are not members and are still connected, and drops the others. A running lookup keeps its
- * peer, because it cannot be stopped: this limits the number of threads that strangers can cause. */
+/* Reports the peers that are not members (is_newer) and are still connected, and drops the others. A peer stays
+ * while its host name is being looked up, because a lookup cannot be stopped. This limits the number of threads that
+ * strangers can cause. */
 static void check_newer_peers(struct net *net)
 {
     for (uint32_t at = net->peers_count; at-- > 0;) {
         struct net_peer *peer = net->peers[at];
         if (!peer->is_newer)
             continue;
+
         bool is_connected = peer->in[HELLO_LANE_MAIN - 1] != NULL;
         if (is_connected && net->events.on_called != NULL)
             net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
@@ -89,17 +95,20 @@ static void check_newer_peers(struct net *net)
     }
 }
 
+/* Runs every NET_CHECK_MS. */
 static void on_check(void *arg)
 {
     struct net *net = arg;
     check_links(net);
     check_newer_peers(net);
+
     for (uint32_t i = 0; i < net->peers_count; i++) {
         size_t waiting = 0;
         for (unsigned k = 0; k < NET_OUTLETS; k++)
             waiting += check_outlet(&net->peers[i]->outlets[k], net->checked_ms);
         COUNT_SET(net->peers[i]->waiting_bytes, waiting);
     }
+
     net_timer_set(&net->check_timer, NET_CHECK_MS);
 }
 
@@ -110,12 +119,14 @@ static enum err check_options(const struct net_options *options, struct why *why
     assert(options->slot_count > 0 && options->boot > 0);
     assert(options->events.on_packet != NULL && options->events.on_frame != NULL);
     assert(options->events.on_peer_up != NULL && options->events.on_peer_down != NULL);
+
     struct bytes cluster_id = bytes_of_string(options->cluster_id);
     if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES || !utf8_is_valid(cluster_id) ||
         utf8_has_control(cluster_id)) {
         return why_set(why, ERR_BAD_PARAMETER, "'cluster.id' must have 1 to %d printable bytes",
                        WIRE_CLUSTER_ID_MAX_BYTES);
     }
+
     const char *const texts[] = {options->peer_address, options->http_address, options->software, options->zone};
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct bytes text = bytes_of_string(texts[i]);
@@ -127,12 +138,14 @@ static enum err check_options(const struct net_options *options, struct why *why
     return OK;
 }
 
+/* Takes the nonce of this start, and the beginnings of the nonces of earlier starts, for this node's HELLOs. */
 static void take_starts(struct net *net, const struct net_options *options)
 {
     if (options->starts_count == 0) {
         random_fill(net->nonce, sizeof(net->nonce));
         return;
     }
+
     memcpy(net->nonce, options->starts, sizeof(net->nonce));
     for (uint32_t i = 1; i < options->starts_count && i <= HELLO_STARTS_MAX; i++) {
         memcpy(net->starts + net->starts_len, options->starts + (size_t)i * NET_NONCE_BYTES, HELLO_START_BYTES);
@@ -149,6 +162,7 @@ static struct net *net_new(const struct net_options *options)
     net->incarnation = options->incarnation;
     net->boot = options->boot;
     take_starts(net, options);
+
     net->feature_level = options->feature_level;
     net->slot_count = options->slot_count;
     net->cluster_id = alloc_string(options->cluster_id);
@@ -158,10 +172,12 @@ static struct net *net_new(const struct net_options *options)
     net->software = alloc_string(options->software);
     net->zone = alloc_string(options->zone);
     net->events = options->events;
+
     net->bulk_max_bytes = options->bulk_max_bytes != 0 ? options->bulk_max_bytes : NET_BULK_MAX_BYTES;
     net->handshake_ms = options->handshake_ms != 0 ? options->handshake_ms : NET_HANDSHAKE_MS;
     net->ping_ms = options->ping_ms != 0 ? options->ping_ms : NET_PING_MS;
     net->silent_ms = options->silent_ms != 0 ? options->silent_ms : NET_SILENT_MS;
+
     list_init(&net->links);
     list_init(&net->probes);
     net->random = random_u64();
@@ -176,6 +192,7 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
     enum err err = check_options(options, why);
     if (err != OK)
         return err;
+
     struct net *net = net_new(options);
     net_timer_init(&net->check_timer, net->loop, on_check, net);
     if (options->tls != NULL)
@@ -186,6 +203,7 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
         net_stop(net);
         return err;
     }
+
     net_timer_set(&net->check_timer, NET_CHECK_MS);
     net_set_members(net, options->members, options->members_count);
     *ret_net = net;
@@ -197,6 +215,7 @@ void net_stop(struct net *net)
     if (net == NULL)
         return;
     assert(net_loop_is_here(net->loop));
+
     net_listen_stop(net);
     net_timer_done(&net->check_timer);
     net_probes_end(net);
@@ -204,6 +223,7 @@ void net_stop(struct net *net)
         net_peer_free(net->peers[i]);
     while (!list_is_empty(&net->links)) /* the remaining links have no peer */
         net_link_free(CONTAINER_OF(list_first(&net->links), struct net_link, item));
+
     net_tls_close(net->tls);
     mutex_done(&net->lock);
     free(net->cluster_id);
@@ -238,6 +258,7 @@ static const struct net_member *find_member(const struct net_member *members, ui
     return NULL;
 }
 
+/* Removes the peer at this index from net->peers, and returns it. */
 static struct net_peer *take_out(struct net *net, uint32_t at)
 {
     struct net_peer *peer = net->peers[at];
@@ -248,12 +269,14 @@ static struct net_peer *take_out(struct net *net, uint32_t at)
     return peer;
 }
 
+/* Inserts the peer into net->peers, which is sorted by id. */
 static void put_in(struct net *net, struct net_peer *peer)
 {
     assert(net->peers_count < NET_MEMBERS_MAX);
     uint32_t at = net->peers_count;
     while (at > 0 && net->peers[at - 1]->id > peer->id)
         at--;
+
     mutex_lock(&net->lock);
     memmove(&net->peers[at + 1], &net->peers[at], (net->peers_count - at) * sizeof(net->peers[0]));
     net->peers[at] = peer;
@@ -261,6 +284,7 @@ static void put_in(struct net *net, struct net_peer *peer)
     mutex_unlock(&net->lock);
 }
 
+/* Frees the peer at this index of net->peers. If it was up, reports it as down. */
 static void drop_peer(struct net *net, uint32_t at)
 {
     struct net_peer *peer = take_out(net, at);
@@ -285,6 +309,7 @@ void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err
         net->events.on_peer_refused(peer, is_by_peer, err, text, net->events.arg);
 }
 
+/* Replaces net->removed with those of the members that are removed. */
 static void set_removed(struct net *net, const struct net_member *members, uint32_t count)
 {
     net->removed = alloc_resize(net->removed, count + 1, sizeof(net->removed[0]));
@@ -321,12 +346,14 @@ static bool has_left(const struct net *net, const char *name)
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
 {
     struct net_member member = {.id = hello->node};
+
     uint32_t count = 0;
     for (uint32_t i = 0; i < net->peers_count; i++)
         count += net->peers[i]->is_newer;
     if (count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX ||
         hello->peer_address.len >= sizeof(member.address) || has_left(net, hello->name))
         return NULL;
+
     memcpy(member.name, hello->name, NAME_SIZE);
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
     return add_peer(net, &member, true);
@@ -336,15 +363,19 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
 {
     assert(net_loop_is_here(net->loop));
     set_removed(net, members, count);
+
+    /* Update or drop the present peers. Go backwards, because dropping a peer moves those after it. */
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
-        /* A newer peer must repeat its handshake, which was neither stored nor compared with the table. */
+        /* A peer that was not in the member table (is_newer) must repeat its handshake, which was neither stored nor
+         * compared with the table. */
         if (peer->is_newer || member == NULL || member->is_removed || strcmp(member->name, peer->name) != 0)
             drop_peer(net, at - 1);
         else
             net_peer_update(peer, member);
     }
+
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
         /* Compare names too: if this node replaces a member, that member has another id but this node's name and
@@ -376,22 +407,28 @@ static struct net_outlet *find_outlet(struct net *net, node_id to, uint8_t lane)
     struct net_peer *peer = net_find_peer(net, to);
     if (peer == NULL)
         return NULL;
+
     struct net_outlet *outlet = net_peer_outlet(peer, lane);
     if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF)
         net_outlet_hurry(outlet);
+
     bool may_wait = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_BACKOFF;
     if (outlet->state == NET_OUTLET_OPEN || may_wait)
         return outlet;
+
     COUNT(peer->dropped, 1);
     return NULL;
 }
 
+/* Returns the bytes that wait in the link's own buffer and count towards the limit of the lane. They do not count
+ * for the urgent lane, so that bulk data cannot cause heartbeats to be dropped. */
 static size_t already_bytes(const struct net_outlet *outlet, enum net_lane lane)
 {
     bool counts = lane == NET_BULK && outlet->state == NET_OUTLET_OPEN;
     return counts ? net_link_waiting_bytes(outlet->link) : 0;
 }
 
+/* Counts a packet or frame as sent or as dropped. Returns is_added. */
 static bool count_added(struct net_outlet *outlet, bool is_added)
 {
     COUNT(outlet->peer->sent_packets, is_added ? 1 : 0);
@@ -412,10 +449,12 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
     assert(kind == FRAME_REQUEST || kind == FRAME_RESPONSE || kind == FRAME_INSTALL || kind == FRAME_DIGESTS ||
            kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
+
     uint8_t lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = find_outlet(net, to, lane);
     if (outlet == NULL)
         return false;
+
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
     return count_added(outlet, net_sendq_add_frame(&outlet->sendq, queue, kind, body, already_bytes(outlet, queue)));
 }
@@ -434,9 +473,11 @@ static void flush_outlet(struct net_outlet *outlet)
 {
     if (outlet->state != NET_OUTLET_OPEN)
         return;
+
     net_sendq_seal(&outlet->sendq);
     if (!net_sendq_has_sealed(&outlet->sendq))
         return;
+
     outlet->used_ms = outlet->peer->net->checked_ms;
     net_link_pump(outlet->link, &outlet->sendq);
 }
@@ -469,6 +510,7 @@ static void get_peer_status(struct net_peer *peer, struct net_peer_status *ret)
     ret->is_up = atomic_load(&peer->status_up);
     ret->can_send = atomic_load(&peer->status_can_send);
     ret->can_receive = atomic_load(&peer->status_can_receive);
+
     ret->heard_ms = COUNT_OF(peer->heard_ms);
     ret->round_trip_us = COUNT_OF(peer->round_trip_us);
     ret->incarnation = COUNT_OF(peer->incarnation);
@@ -481,6 +523,7 @@ static void get_peer_status(struct net_peer *peer, struct net_peer_status *ret)
     ret->waiting_bytes = COUNT_OF(peer->waiting_bytes);
     ret->connects = COUNT_OF(peer->connects);
     ret->garbage = COUNT_OF(peer->garbage);
+
     memcpy(ret->address, peer->address, sizeof(ret->address));
     memcpy(ret->http_address, peer->info.http_address, sizeof(ret->http_address));
 }
@@ -488,11 +531,13 @@ static void get_peer_status(struct net_peer *peer, struct net_peer_status *ret)
 void net_get_status(struct net *net, struct net_status *ret)
 {
     *ret = (struct net_status){0};
+
     mutex_lock(&net->lock);
     for (uint32_t i = 0; i < net->peers_count; i++)
         get_peer_status(net->peers[i], &ret->peers[i]);
     ret->peers_count = net->peers_count;
     mutex_unlock(&net->lock);
+
     ret->accepted = COUNT_OF(net->accepted);
     ret->accept_refused = COUNT_OF(net->accept_refused);
     ret->garbage = COUNT_OF(net->garbage);

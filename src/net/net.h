@@ -235,7 +235,7 @@ struct net_status {
     uint64_t timeouts;                   /* slow handshakes and silent connections */
     uint64_t refused_here[NET_REFUSALS]; /* handshakes refused by this node */
     uint64_t refused_there;              /* handshakes refused by peers */
-    uint64_t certificate_expiry_s;       /* since 1970; 0: no TLS */
+    uint64_t certificate_expiry_s;       /* when the TLS certificate expires, as Unix time; 0: no TLS */
 };
 void net_get_status(struct net *net, struct net_status *ret);
 

@@ -46,19 +46,25 @@ static const char *lane_name(uint8_t lane)
 
 /* ---- outlets: back-off ---------------------------------------------------------------------------- */
 
+/* Returns whether the outlet should be connected. The main one always should, the other only with frames to send. */
 static bool outlet_is_needed(const struct net_outlet *outlet)
 {
     return outlet->lane == HELLO_LANE_MAIN ||
            net_sendq_bytes(&outlet->sendq, NET_BULK) + net_sendq_bytes(&outlet->sendq, NET_URGENT) > 0;
 }
 
+/* Discards the send queue, and schedules the next attempt to connect. detail: why this attempt has failed, for the
+ * log; NULL: do not log. */
 static void outlet_back_off(struct net_outlet *outlet, const char *detail)
 {
     struct net *net = outlet->peer->net;
     uint64_t now_ms = clock_mono_ms();
     net_sendq_clear(&outlet->sendq);
     outlet->state = NET_OUTLET_BACKOFF;
+
     bool is_lasting = outlet->backoff_ms >= WARN_FROM_MS;
+
+    /* The delay is random, so that nodes do not retry in step. */
     struct rng rng = rng_of(net->random);
     uint64_t after_ms = rng_between(&rng, outlet->backoff_ms / 2, outlet->backoff_ms);
     net->random = rng.state;
@@ -66,6 +72,7 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
     if (outlet->backoff_ms > NET_BACKOFF_MAX_MS)
         outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     net_timer_set(&outlet->timer, after_ms);
+
     if (detail != NULL && is_lasting && now_ms >= outlet->next_warning_ms) {
         outlet->next_warning_ms = now_ms + NET_WARN_MS;
         log_warn("net", "cannot reach a peer, retrying", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
@@ -104,9 +111,11 @@ static bool outlet_add_caller(struct net_outlet *outlet)
     const struct net_link *in = peer->in[HELLO_LANE_MAIN - 1];
     struct net_addresses *list = &outlet->addresses;
     struct net_address caller;
+
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX ||
         !net_address_of_caller(in->remote, peer->address, &caller))
         return false;
+
     for (unsigned i = 0; i < list->count; i++)
         if (list->items[i].len == caller.len && memcmp(&list->items[i].raw, &caller.raw, caller.len) == 0)
             return false;
@@ -114,15 +123,18 @@ static bool outlet_add_caller(struct net_outlet *outlet)
     return true;
 }
 
+/* Returns whether there is an address to try after the current one. May add one (outlet_add_caller). */
 static bool outlet_has_next(struct net_outlet *outlet)
 {
     return outlet->address_at + 1 < outlet->addresses.count || outlet_add_caller(outlet);
 }
 
+/* Continues outlet_start after the lookup of the host name. found is NULL if the lookup has failed. */
 static void on_addresses(const struct net_addresses *found, const struct why *why, void *arg)
 {
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
+
     if (found != NULL) {
         outlet->peer->known = *found;
     } else if (outlet->peer->known.count == 0) {
@@ -136,11 +148,13 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
         log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
                   "peer=%llu detail=%s", id_of(outlet), LOG_QUOTED(why->text));
     }
+
     outlet->addresses = outlet->peer->known;
     outlet->address_at = 0;
     outlet_try(outlet);
 }
 
+/* Begins an attempt to connect: resolves the peer's address, and then tries the results. */
 static void outlet_start(struct net_outlet *outlet)
 {
     struct net_peer *peer = outlet->peer;
@@ -149,6 +163,8 @@ static void outlet_start(struct net_outlet *outlet)
     outlet->is_refused = false;
     outlet->address_at = 0;
     outlet->state = NET_OUTLET_RESOLVING;
+
+    /* For a host name, on_addresses continues after the lookup. */
     outlet->lookup =
         net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet, &outlet->addresses, &err, &why);
     if (outlet->lookup != NULL)
@@ -178,9 +194,11 @@ static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct 
     log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a peer that this node connected to",
               "peer=%llu address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(err),
               LOG_QUOTED(why->text));
+
     outlet->is_refused = true;
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     net_report_refused(link->net, outlet->peer->id, false, err, why->text);
+
     struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
     net_greet_fill(link->net, outlet->peer, outlet->lane, &reply.hello);
     struct buf buf = BUF_INIT;
@@ -189,6 +207,7 @@ static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct 
     buf_done(&buf);
 }
 
+/* Handles the other side's refusal of this node's HELLO, and closes the link. */
 static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_link *link = outlet->link;
@@ -197,10 +216,12 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     COUNT(link->net->refused_there, 1);
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
               id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
+
     /* Give up if the peer itself has refused, or if no address is left. A node with another name may just have
      * inherited the peer's old address. */
     outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_has_next(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
+
     /* is_ours: the refusal comes from this node's cluster. Only such a refusal may declare this node removed. A blank
      * node has no cluster identity, so it compares only the name of the cluster. */
     const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
@@ -215,32 +236,39 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 
+/* Opens the outlet after a successful handshake. */
 static void outlet_open(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_peer *peer = outlet->peer;
     peer_learn(peer, &reply->hello, reply->version);
     outlet->boot = reply->hello.boot;
     net_link_open(outlet->link); /* reply is invalid from here on */
+
     outlet->state = NET_OUTLET_OPEN;
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
     outlet->next_warning_ms = 0;
     COUNT(peer->connects, 1);
     log_info("net", "connected to a peer", "peer=%llu address=%s lane=%s", id_of(outlet), outlet->link->remote,
              lane_name(outlet->lane));
+
+    /* An install outlet has queued frames while it was connecting. */
     net_sendq_seal(&outlet->sendq);
     net_link_pump(outlet->link, &outlet->sendq);
     peer_refresh(peer, false);
 }
 
+/* Handles the reply to this node's HELLO, which is the only frame besides pongs that the accepting side may send. */
 static enum err on_outlet_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct net_outlet *outlet = link->outlet;
     if (link->state != NET_LINK_GREETING || frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "an unexpected frame of kind %u from the accepting side", frame->kind);
+
     struct hello_reply reply;
     enum err err = hello_decode_reply(frame->body, &reply, why);
     if (err != OK)
         return err;
+
     if (reply.err != OK) {
         outlet_refused(outlet, &reply);
         return OK;
@@ -249,6 +277,8 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
         return why_set(why, ERR_BAD_FORMAT, "the peer chose protocol version %u, which is not the highest common one",
                        reply.version);
     }
+
+    /* The peer has accepted this node. Check the peer by the same rules. */
     struct net_peer *peer = NULL;
     struct why own = {0};
     err = net_greet_check(link, &reply.hello, outlet->peer, &peer, &own);
@@ -256,6 +286,7 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
         outlet_refuse(outlet, err, &own);
         return OK;
     }
+
     outlet_open(outlet, &reply);
     return OK;
 }
@@ -271,6 +302,9 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     struct net_peer *peer = outlet->peer;
     outlet->link = NULL;
     COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
+
+    /* An open link has broken. The delay is reset only if the link has lasted, so that a peer that keeps closing it
+     * is not flooded. */
     if (outlet->state == NET_OUTLET_OPEN) {
         log_warn("net", "lost the link to a peer", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
                  link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
@@ -280,6 +314,8 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
         peer_refresh(peer, cause == NET_CLOSE_GONE);
         return;
     }
+
+    /* The link never opened. Try the next address, or wait. A refusal is in the log already. */
     if (!outlet->is_refused && outlet_has_next(outlet)) {
         outlet->address_at++;
         outlet_try(outlet);
@@ -295,6 +331,7 @@ static const struct net_link_owner outlet_owner = {
     .on_closed = on_outlet_closed,
 };
 
+/* Connects to the current address, or to the next one for which that can begin. Backs off if none is left. */
 static void outlet_try(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;
@@ -309,6 +346,7 @@ static void outlet_try(struct net_outlet *outlet)
             return;
         }
     }
+
     outlet_back_off(outlet, why.text);
 }
 
@@ -322,6 +360,7 @@ static void outlet_restart(struct net_outlet *outlet)
     outlet->link = NULL;
     net_timer_clear(&outlet->timer);
     net_sendq_clear(&outlet->sendq);
+
     outlet->state = NET_OUTLET_OFF;
     outlet->backoff_ms = NET_BACKOFF_MIN_MS;
     if (outlet->lane == HELLO_LANE_MAIN)
@@ -346,6 +385,7 @@ static void outlet_done(struct net_outlet *outlet)
 
 /* ---- peers ---------------------------------------------------------------------------------------- */
 
+/* Takes the start counter and its nonce from the member. */
 static void take_boot(struct net_peer *peer, const struct net_member *member)
 {
     COUNT_SET(peer->boot, member->boot);
@@ -363,8 +403,10 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member, 
     memcpy(peer->name, member->name, NAME_SIZE);
     peer->is_leaving = member->is_leaving;
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
+
     COUNT_SET(peer->incarnation, member->incarnation);
     take_boot(peer, member);
+
     for (int i = 0; i < NET_OUTLETS; i++)
         outlet_init(&peer->outlets[i], peer, (uint8_t)(i + 1));
     return peer;
@@ -383,6 +425,8 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
     uint64_t known = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
+
+    /* Take over what the member table knows about the peer's data directory. */
     if (member->incarnation != 0 && member->incarnation != known) {
         if (known != 0) /* the stored start counter and the open connections belong to the old data directory */
             net_peer_reset(peer);
@@ -390,8 +434,10 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
     }
     if (member->boot > COUNT_OF(peer->boot))
         take_boot(peer, member);
+
     if (strcmp(peer->address, member->address) == 0)
         return;
+
     mutex_lock(&peer->net->lock);
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
     peer->known.count = 0;
@@ -413,11 +459,13 @@ void net_peer_reset(struct net_peer *peer)
     COUNT_SET(peer->incarnation, 0);
     COUNT_SET(peer->boot, 0);
     peer->has_nonce = false;
+
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         net_link_free(peer->in[i]);
         peer->in[i] = NULL;
         outlet_restart(&peer->outlets[i]);
     }
+
     peer_refresh(peer, false);
 }
 
@@ -434,9 +482,11 @@ static void peer_refresh(struct net_peer *peer, bool is_gone)
     bool can_receive = peer->in[HELLO_LANE_MAIN - 1] != NULL;
     atomic_store(&peer->status_can_send, can_send);
     atomic_store(&peer->status_can_receive, can_receive);
+
     bool is_up = can_send && can_receive && !peer->is_newer;
     if (is_up == peer->is_up)
         return;
+
     peer->is_up = is_up;
     atomic_store(&peer->status_up, is_up);
     if (is_up) {
@@ -463,6 +513,7 @@ static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_
     COUNT_SET(peer->boot, hello->boot);
     memcpy(peer->nonce, hello->nonce, sizeof(peer->nonce));
     peer->has_nonce = true;
+
     mutex_lock(&net->lock);
     peer->info.incarnation = hello->incarnation;
     peer->info.boot = hello->boot;
@@ -481,28 +532,36 @@ static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_
 void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
     bool is_restarted = COUNT_OF(peer->boot) != hello->boot;
+
+    /* A new link replaces the old one, which the peer has given up. */
     uint8_t lane = hello->lane;
     struct net_link *before = peer->in[lane - 1];
     peer->in[lane - 1] = NULL;
     net_link_free(before);
     peer_learn(peer, hello, version);
+
     struct hello_reply reply = {.err = OK, .version = version};
     net_greet_fill(peer->net, peer, lane, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
+
     link->peer = peer;
     link->lane = lane;
     net_link_open(link); /* hello is invalid from here on */
+
+    /* A link to an earlier process of the peer is dead, even if no error has shown that yet. And since the peer is
+     * evidently running, the main outlet need not wait for its back-off. */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
         if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot))
             outlet_restart(outlet);
     }
     net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
+
+    /* in[] is still NULL for this lane. So if the peer was up, the owner sees it go down, and then come up again. */
     if (lane == HELLO_LANE_MAIN)
-        /* Because in[] is still NULL, the owner sees the peer go down here, and come up again below */
         peer_refresh(peer, is_restarted);
     peer->in[lane - 1] = link;
     peer_refresh(peer, false);
@@ -513,6 +572,8 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
     assert(peer->in[link->lane - 1] == link);
     peer->in[link->lane - 1] = NULL;
     COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
+
+    /* The peer closes an idle install link itself, so that is not logged. */
     uint64_t suppressed = 0;
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
     /* Warn at most once per second; log the other losses at debug level. */
@@ -521,9 +582,11 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
         log_write(level, "net", suppressed, "lost the link from a peer", " peer=%llu address=%s lane=%s detail=%s",
                   (unsigned long long)peer->id, link->remote, lane_name(link->lane), LOG_QUOTED(why->text));
     }
+
     peer_refresh(peer, cause == NET_CLOSE_GONE);
 }
 
+/* Decodes a frame of Raft packets, and passes them to the owner. */
 static enum err receive_packets(struct net_peer *peer, struct net_link *link, const struct frame *frame,
                                 struct why *why)
 {
@@ -532,12 +595,15 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
     enum err err = packet_in_decode(frame->body, &in, why);
     if (err != OK)
         return err;
+
+    /* A peer may send only its own packets, and only to this node. Check all before the first one is delivered. */
     for (uint32_t i = 0; i < in.packets_count && err == OK; i++) {
         if (in.packets[i].from != peer->id || in.packets[i].to != net->self) {
             err = why_set(why, ERR_BAD_FORMAT, "a packet from node %llu to %llu",
                           (unsigned long long)in.packets[i].from, (unsigned long long)in.packets[i].to);
         }
     }
+
     if (err != OK && cluster_identity_is_none(&net->identity)) {
         err = OK; /* this node does not know the ids yet, and has no use for packets */
     } else if (err == OK) {
@@ -546,6 +612,7 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
         for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)
             net->events.on_packet(&in.packets[i], net->events.arg);
     }
+
     packet_in_done(&in);
     return err;
 }
@@ -554,6 +621,7 @@ enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const st
 {
     if (peer->is_newer && frame->kind != FRAME_REQUEST) /* only a request can bring the member table */
         return OK;
+
     switch (frame->kind) {
     case FRAME_PACKETS:
     case FRAME_HEARTBEATS:

@@ -62,6 +62,7 @@ static void on_connected(struct net_link *link)
 {
     struct hello hello;
     struct buf buf = BUF_INIT;
+
     /* The HELLO names no receiver. A node that finds itself named would conclude that it is a member of this node's
      * cluster (on_called in net.h). */
     net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &hello);
@@ -74,14 +75,18 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
 {
     struct net_probe *probe = link->arg;
     struct hello_reply reply;
+
     if (frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "the reply is not from a Lethe node");
     enum err err = hello_decode_reply(frame->body, &reply, why);
     if (err != OK)
         return err;
+
+    /* With TLS, the reply counts only if the node has the certificate for the name that it claims. */
     const struct hello *hello = &reply.hello;
     if (link->session != NULL && (err = net_tls_check(link->net->tls, link->session, hello->name, why)) != OK)
         return err;
+
     probe->answer = (struct net_answer){.node = hello->node,
                                         .incarnation = hello->incarnation,
                                         .feature_level = hello->feature_level,
@@ -92,6 +97,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .speaks = hello_common_version(hello) != 0};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);
     copy_text(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
+
     probe->is_answered = true;
     end_soon(probe);
     return OK;
@@ -123,6 +129,7 @@ static const struct net_link_owner probe_owner = {
     .on_closed = on_closed,
 };
 
+/* Connects to the current address, or to the next one for which that can begin. Ends the probe if none is left. */
 static void probe_try(struct net_probe *probe)
 {
     for (; probe->address_at < probe->addresses.count; probe->address_at++) {
@@ -158,6 +165,8 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
     net_timer_init(&probe->timer, net->loop, on_time, probe);
+
+    /* For a host name, on_addresses continues after the lookup. */
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
     if (probe->lookup != NULL)
         return;

@@ -32,6 +32,7 @@ void net_sendq_clear(struct net_sendq *sendq)
             free(sealed->data);
             free(sealed);
         }
+
         lane->last = &lane->first;
         lane->sealed_bytes = 0;
         lane->is_open = false;
@@ -49,6 +50,7 @@ size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane)
     return sendq->lanes[lane].sealed_bytes + sendq->lanes[lane].buf.len;
 }
 
+/* Completes the frame to which packets are being added, if there is one. */
 static void lane_end_frame(struct net_sendq_lane *lane)
 {
     if (lane->is_open) {
@@ -57,17 +59,20 @@ static void lane_end_frame(struct net_sendq_lane *lane)
     }
 }
 
+/* Moves the frames in the lane's buffer to the end of its list of sealed frames. */
 static void lane_seal(struct net_sendq_lane *lane)
 {
     lane_end_frame(lane);
     if (lane->buf.len == 0)
         return;
+
     struct net_sealed *sealed = alloc_zero(sizeof(*sealed));
     size_t capacity = lane->buf.capacity;
     sealed->data = buf_take(&lane->buf, &sealed->len);
     /* If these frames have to wait behind others, shrink their buffer to free its unused memory. */
     if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
         sealed->data = alloc_resize(sealed->data, sealed->len, 1);
+
     lane->sealed_bytes += sealed->len;
     *lane->last = sealed;
     lane->last = &sealed->next;
@@ -85,11 +90,15 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
     struct net_sendq_lane *lane = &sendq->lanes[which];
     if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
         return false;
+
+    /* Add the packet to the open frame, if it fits. */
     if (lane->is_open && packet_out_add(&lane->out, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
         return true;
     }
+
+    /* Otherwise begin a new frame. If the packet does not even fit into an empty one, it is too large. */
     lane_seal(lane);
     buf_reserve(&lane->buf, packet_max_bytes(packet) + FRAME_HEADER_BYTES);
     packet_out_begin(&lane->out, &lane->buf, lane->packets_kind);
@@ -97,6 +106,7 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
         buf_clear(&lane->buf); /* discard the header of the empty frame */
         return false;
     }
+
     lane->is_open = true;
     if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
         lane_seal(lane);
@@ -109,6 +119,7 @@ bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t k
     struct net_sendq_lane *lane = &sendq->lanes[which];
     if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
         return false;
+
     lane_end_frame(lane);
     frame_encode(&lane->buf, (enum frame_kind)kind, body);
     if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
@@ -127,12 +138,14 @@ bool net_sendq_has_sealed(const struct net_sendq *sendq)
     return sendq->lanes[NET_URGENT].first != NULL || sendq->lanes[NET_BULK].first != NULL;
 }
 
+/* Called by libevent when it has written or discarded the data from lane_move_first. */
 static void free_moved(const void *data, size_t len, void *arg)
 {
     (void)data, (void)len;
     free(arg);
 }
 
+/* Moves the lane's oldest sealed frames to `out`, which takes ownership of their memory. Returns their size. */
 static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
 {
     struct net_sealed *sealed = lane->first;
@@ -141,6 +154,7 @@ static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
         lane->last = &lane->first;
     size_t len = sealed->len;
     lane->sealed_bytes -= len;
+
     int failed = evbuffer_add_reference(out, sealed->data, len, free_moved, sealed->data);
     assert(failed == 0);
     free(sealed);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Mutual TLS between nodes, with OpenSSL: loads the certificates, and checks the names and revocations in them.
+/* Mutual TLS between nodes, with OpenSSL: loads the TLS certificates, and checks the names and revocations in them.
  *
  * Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
  * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums. */
@@ -38,6 +38,8 @@ static const char *reason(unsigned long error)
     return text != NULL ? text : "no reason given";
 }
 
+/* Sets why from OpenSSL's oldest error, for a file that cannot be used. `what` says what is wrong with its contents;
+ * it is left out if the file cannot be read at all. */
 static enum err refuse(struct why *why, const char *path, const char *what)
 {
     unsigned long error = ERR_get_error();
@@ -58,15 +60,18 @@ static bool has_name(X509 *certificate, const char *cluster_id, const char *name
     bool ret = false;
     assert(len < sizeof(prefix));
     ret_seen[0] = '\0';
+
     GENERAL_NAMES *all = certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
     for (int i = 0; i < sk_GENERAL_NAME_num(all) && !ret; i++) {
         const GENERAL_NAME *one = sk_GENERAL_NAME_value(all, i);
         if (one->type != GEN_URI)
             continue;
+
         const uint8_t *uri = ASN1_STRING_get0_data(one->d.uniformResourceIdentifier);
         size_t uri_len = (size_t)ASN1_STRING_length(one->d.uniformResourceIdentifier);
         if (uri_len <= len || memcmp(uri, prefix, len) != 0 || !name_is_valid(bytes_of(uri + len, uri_len - len)))
             continue;
+
         (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - len), (const char *)uri + len);
         ret = name == NULL || strcmp(name, ret_seen) == 0;
     }
@@ -98,6 +103,8 @@ static int verify_own(SSL_CTX *context)
     int fault = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
     X509_STORE_CTX_free(check);
     ERR_clear_error();
+
+    /* A verification that fails without naming a fault must not count as a success. */
     return !is_good && fault == X509_V_OK ? X509_V_ERR_UNSPECIFIED : fault;
 }
 
@@ -126,6 +133,7 @@ static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct wh
     return OK;
 }
 
+/* Sets the rules of all sessions: TLS 1.2 or later, no resumption, and a certificate from both sides. */
 static void set_rules(SSL_CTX *context)
 {
     (void)SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
@@ -133,8 +141,10 @@ static void set_rules(SSL_CTX *context)
                                            SSL_OP_IGNORE_UNEXPECTED_EOF);
     (void)SSL_CTX_set_num_tickets(context, 0);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+
     /* When libevent retries a write, the data may have moved to another address. */
     (void)SSL_CTX_set_mode(context, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+
     SSL_CTX_set_verify_depth(context, VERIFY_DEPTH_MAX);
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 }
@@ -165,8 +175,8 @@ static int judge_by_list(X509_CRL *list, X509 *certificate, X509 *authority)
 }
 
 /* Judges each certificate of a verified chain by all revocation lists in the store of `check`. OpenSSL's own check
- * selects a single list, by the name of the authority. While an authority is replaced by one with the same name, that can
- * be the list of the other one. */
+ * selects a single list, by the name of the authority. While an authority is replaced by one with the same name,
+ * that can be the list of the other one. */
 static int judge_by_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
 {
     int fault = X509_V_OK, count = sk_X509_num(chain);
@@ -194,11 +204,13 @@ static int on_verify(int is_good, X509_STORE_CTX *check)
     return fault == X509_V_OK;
 }
 
+/* Loads the certificate revocation lists, if there are any, and makes each verification consult them. */
 static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(context);
     if (tls->revoked == NULL)
         return OK;
+
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
     if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
         return refuse(why, tls->revoked, "not a certificate revocation list");
@@ -206,6 +218,7 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
     return OK;
 }
 
+/* Loads all files into the context, and checks this node's certificate. */
 static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     set_rules(context);
@@ -214,12 +227,14 @@ static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct
     enum err err = load_revoked(tls, context, why);
     if (err != OK)
         return err;
+
     if (SSL_CTX_use_certificate_chain_file(context, tls->certificate) != 1)
         return refuse(why, tls->certificate, "not a certificate");
     if (SSL_CTX_use_PrivateKey_file(context, tls->key, SSL_FILETYPE_PEM) != 1)
         return refuse(why, tls->key, "not a key, or not the key of the certificate");
     if (SSL_CTX_check_private_key(context) != 1)
         return refuse(why, tls->key, "not the key of the certificate");
+
     return check_own(tls, context, why);
 }
 
@@ -229,12 +244,14 @@ static int no_password(char *text, int size, int for_writing, void *arg)
     return 0; /* do not ask for a password on the terminal */
 }
 
+/* Creates a context from the files. The caller frees it. */
 static enum err load(const struct net_tls *tls, SSL_CTX **ret_context, struct why *why)
 {
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     if (context == NULL)
         return refuse(why, tls->certificate, "cannot initialize TLS");
+
     SSL_CTX_set_default_passwd_cb(context, no_password);
     enum err err = fill_context(tls, context, why);
     if (err != OK) {
@@ -257,11 +274,13 @@ enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
     tls->cluster_id = alloc_string(cluster_id);
     (void)snprintf(tls->self, sizeof(tls->self), "%s", self);
     mutex_init(&tls->lock);
+
     enum err err = load(tls, &tls->context, why);
     if (err != OK) {
         net_tls_close(tls);
         return err;
     }
+
     tls->expiry_s = expiry_of(SSL_CTX_get0_certificate(tls->context));
     *ret_tls = tls;
     return OK;
@@ -287,6 +306,8 @@ enum err net_tls_reload(struct net_tls *tls, struct why *why)
     enum err err = load(tls, &fresh, why);
     if (err != OK)
         return err;
+
+    /* Open sessions have their own references to the old context, so it can be freed here. */
     uint64_t expiry_s = expiry_of(SSL_CTX_get0_certificate(fresh));
     mutex_lock(&tls->lock);
     SSL_CTX *before = tls->context;
@@ -294,6 +315,7 @@ enum err net_tls_reload(struct net_tls *tls, struct why *why)
     tls->expiry_s = expiry_s;
     mutex_unlock(&tls->lock);
     SSL_CTX_free(before);
+
     log_info("net", "reloaded the certificate for peers", "expiry=%llu", (unsigned long long)expiry_s);
     return OK;
 }
@@ -346,16 +368,19 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
     if (tls->revoked == NULL || sk_X509_num(chain) < 1)
         return false;
 
+    /* Take a reference to the store, because a reload may free the context meanwhile. */
     mutex_lock(&tls->lock);
     X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
     (void)X509_STORE_up_ref(store);
     mutex_unlock(&tls->lock);
+
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     bool is_ready = check != NULL && X509_STORE_CTX_init(check, store, NULL, NULL) == 1;
     bool is_revoked = is_ready && judge_by_lists(check, chain) == X509_V_ERR_CERT_REVOKED;
     X509_STORE_CTX_free(check);
     X509_STORE_free(store);
     ERR_clear_error();
+
     if (is_revoked)
         (void)why_set(why, ERR_WRONG_IDENTITY, "its certificate is revoked in %s", tls->revoked);
     return is_revoked;
@@ -374,6 +399,8 @@ bool net_tls_explain(struct ssl_st *session, unsigned long error, struct why *wh
                       X509_verify_cert_error_string(verdict));
         return true;
     }
+
+    /* No certificate was found invalid. This side has still rejected the other if that showed none. */
     bool has_none = ERR_GET_REASON(error) == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
     (void)why_set(why, ERR_WRONG_IDENTITY, "the TLS handshake failed: %s", reason(error));
     return has_none;
