@@ -8,12 +8,14 @@
 
 #define DEFAULT_SERVER "http://127.0.0.1:5001"
 
+/* Checks the address of a server, and adds it to access->servers in the form "http://host:port". */
 static enum err add_server(struct client_access *access, const char *text, struct why *why)
 {
     struct client_server server;
     enum err err = client_url_parse_server(text, &server, why);
     if (err != OK)
         return err;
+
     char normal[CLIENT_URL_SERVER_MAX_BYTES];
     client_url_print_server(&server, normal);
     return flag_list_add(&access->servers, normal, why);
@@ -28,6 +30,7 @@ static const char *given(const char *flag, const char *variable)
 
 enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why)
 {
+    /* Without a flag, the servers come from the environment, or else the default is used. */
     struct flag_list list = {.count = 0};
     const char *variable = given(NULL, "LETHE_SERVER");
     enum err err = OK;
@@ -37,6 +40,7 @@ enum err client_access_init(struct client_access *access, const struct flag_list
     for (size_t i = 0; i < chosen->count && err == OK; i++)
         err = add_server(access, chosen->items[i], why);
     flag_list_done(&list);
+
     access->token = given(access->token, "LETHE_TOKEN");
     access->ca_file = given(access->ca_file, "LETHE_CACERT");
     if (err == OK && access->servers.count == 0)

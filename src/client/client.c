@@ -44,14 +44,18 @@ struct server_attempt {
 struct client *client_new(const struct client_options *options)
 {
     assert(options->servers_count > 0 && options->servers_count <= CLIENT_SERVERS_MAX);
+
     struct client *client = alloc_zero(sizeof(*client));
     client->curl = curl_easy_init();
     assert(client->curl != NULL && "out of memory");
     for (size_t i = 0; i < options->servers_count; i++)
         client->servers[client->servers_count++] = alloc_string(options->servers[i]);
     client->token = options->token != NULL ? alloc_string(options->token) : NULL;
+
     long connect_ms = options->connect_timeout_ms != 0 ? (long)options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
     client->timeout_ms = options->timeout_ms != 0 ? options->timeout_ms : TIMEOUT_MS;
+
+    /* Without PATH_AS_IS, libcurl would remove "." and ".." from a path, although they can be names. */
     curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT_MS, connect_ms);
     curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(client->curl, CURLOPT_PATH_AS_IS, 1L);
@@ -59,12 +63,14 @@ struct client *client_new(const struct client_options *options)
     curl_easy_setopt(client->curl, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(client->curl, CURLOPT_NOPROXY, "*");
     curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+
     if (options->ca_file != NULL) { /* trust only this file, not the system's CA certificates */
         curl_easy_setopt(client->curl, CURLOPT_CAINFO, options->ca_file);
         curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL);
     }
     curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYPEER, options->is_insecure ? 0L : 1L);
     curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, options->is_insecure ? 0L : 2L);
+
     curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->error);
     curl_easy_setopt(client->curl, CURLOPT_USERAGENT, "lethectl/" LETHE_VERSION);
     return client;
@@ -74,6 +80,7 @@ void client_free(struct client *client)
 {
     if (client == NULL)
         return;
+
     curl_easy_cleanup(client->curl);
     for (size_t i = 0; i < client->servers_count; i++)
         free(client->servers[i]);
@@ -130,6 +137,7 @@ void client_print_problem(int status, struct bytes body, struct buf *out)
 {
     json_t *node = NULL;
     buf_printf(out, "%d", status);
+
     if (jtree_parse(body, &node, NULL) == OK) {
         buf_printf(out, " %s: %s", jtree_get_text(node, "code", "?"), jtree_get_text(node, "detail", ""));
         const char *id = jtree_get_text(node, "request_id", NULL);
@@ -144,10 +152,13 @@ void client_print_problem(int status, struct bytes body, struct buf *out)
 
 /* ---- libcurl's callbacks --------------------------------------------------------------------- */
 
+/* Receives a piece of the reply's body. Returning 0 makes libcurl end the transfer. */
 static size_t on_body(char *data, size_t size, size_t count, void *arg)
 {
     struct server_attempt *attempt = arg;
     const struct client_request *request = attempt->request;
+
+    /* Only the body of a successful reply is streamed. That of an error is collected like any other. */
     long status = 0;
     if (request->on_data != NULL)
         curl_easy_getinfo(attempt->curl, CURLINFO_RESPONSE_CODE, &status);
@@ -157,6 +168,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
         attempt->reply->is_ended = !request->on_data(bytes_of(data, size * count), request->arg);
         return attempt->reply->is_ended ? 0 : size * count;
     }
+
     if (attempt->reply->body.len + size * count > BODY_MAX_BYTES) {
         attempt->is_too_large = true;
         return 0;
@@ -165,6 +177,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     return size * count;
 }
 
+/* Gives libcurl the next piece of the request's body. */
 static size_t on_send(char *data, size_t size, size_t count, void *arg)
 {
     struct server_attempt *attempt = arg;
@@ -178,6 +191,7 @@ static size_t on_send(char *data, size_t size, size_t count, void *arg)
     return len;
 }
 
+/* Called when libcurl wants to send the body again. Failing here keeps it from repeating the request. */
 static int on_rewind(void *arg, curl_off_t offset, int origin)
 {
     struct server_attempt *attempt = arg;
@@ -189,6 +203,7 @@ static int on_rewind(void *arg, curl_off_t offset, int origin)
 
 /* ---- one try --------------------------------------------------------------------------------- */
 
+/* Adds a header line. With an empty value, it tells libcurl to leave out a header that it would send by itself. */
 static void add_header(struct curl_slist **list, const char *name, const char *value)
 {
     struct buf line = BUF_INIT;
@@ -203,6 +218,8 @@ static void set_method(CURL *curl, struct server_attempt *attempt)
 {
     const struct client_request *request = attempt->request;
     static const char *const names[] = {"GET", "POST", "PUT", "DELETE"};
+
+    /* The handle keeps the options of the previous request, so first reset it to a request without a body. */
     curl_easy_setopt(curl, CURLOPT_HTTPGET, 1L);
     if (request->method == CLIENT_POST || request->content_type != NULL) {
         curl_easy_setopt(curl, CURLOPT_POST, 1L);
@@ -213,6 +230,7 @@ static void set_method(CURL *curl, struct server_attempt *attempt)
         curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
         curl_easy_setopt(curl, CURLOPT_SEEKDATA, attempt);
     }
+
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, names[request->method]);
 }
 
@@ -232,6 +250,8 @@ static bool is_connect_timeout(CURL *curl, CURLcode code)
            curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK && connected_us == 0;
 }
 
+/* Sends the request to one server, and fills in attempt->reply. Sets *ret_not_sent if the request has certainly not
+ * reached the server. */
 static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt,
                            bool *ret_not_sent)
 {
@@ -240,6 +260,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     struct buf url = BUF_INIT;
     struct curl_slist *headers = NULL;
     buf_printf(&url, "%s%s", server, request->path);
+
     add_header(&headers, "Accept", request->accept != NULL ? request->accept : "application/json");
     add_header(&headers, "Expect", "");
     if (request->last_event_id != NULL)
@@ -253,17 +274,22 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
         add_header(&headers, "Authorization", buf_string(&value));
         buf_done(&value);
     }
+
     client->error[0] = '\0';
     curl_easy_setopt(curl, CURLOPT_URL, buf_string(&url));
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, attempt);
+
+    /* A request without a time limit fails only if less than one byte per second arrives for SILENCE_MAX_S. */
     uint32_t timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : client->timeout_ms;
     curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, timeout_ms == CLIENT_NO_LIMIT ? 0L : (long)timeout_ms);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, timeout_ms == CLIENT_NO_LIMIT ? 1L : 0L);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_MAX_S);
+
     set_method(curl, attempt);
     CURLcode code = curl_easy_perform(curl);
+
     struct curl_header *next = NULL;
     long status = 0;
     if (code == CURLE_OK)
@@ -275,6 +301,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
         attempt->reply->status = (int)status;
     attempt->reply->server = server;
     *ret_not_sent = is_not_sent(code) || is_connect_timeout(curl, code);
+
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, NULL);
     curl_slist_free_all(headers);
     buf_done(&url);
@@ -293,6 +320,7 @@ static CURLcode try_gateway(struct client *client, const char *server, struct se
         if (code != CURLE_OK || attempt->reply->status != 502)
             return code;
     }
+
     reply_clear(attempt->reply);
     attempt->reply->server = server;
     (void)snprintf(client->error, sizeof(client->error), "502: the proxy got no reply from its node");
@@ -314,6 +342,7 @@ static void keep_refusal(struct client_reply *reply, struct client_reply *refusa
     buf_printf(&reply->faults, "%s: ", reply->server);
     client_print_problem(reply->status, buf_bytes(&reply->body), &reply->faults);
     buf_append_string(&reply->faults, "\n");
+
     if (refusal->server != NULL)
         return;
     refusal->server = reply->server;
@@ -329,12 +358,14 @@ static enum err try_servers(struct client *client, const struct client_request *
     enum err unclear = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
     struct why first_why = {.err = ERR_IO};
     assert(first < client->servers_count);
+
     for (size_t i = 0; i < tries; i++) {
         size_t index = (first + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why here = {0};
         bool not_sent = false;
         CURLcode code = try_gateway(client, client->servers[index], &attempt, &not_sent);
+
         if ((code == CURLE_OK && reply->status != 503) || reply->is_ended || attempt.is_begun)
             client->current = index;
         if ((code == CURLE_OK && reply->status != 503) || reply->is_ended)
@@ -343,13 +374,19 @@ static enum err try_servers(struct client *client, const struct client_request *
             return fault(client, reply, ERR_TIMEOUT, code, why);
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
+
         if (code == CURLE_OK) {
             keep_refusal(reply, refusal);
             continue;
         }
+
+        /* Report the first error. But an error after the request was sent matters more than one that says it was
+         * not. */
         fault(client, reply, not_sent ? ERR_IO : unclear, code, &here);
         if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && !not_sent))
             first_why = here;
+
+        /* The server may have applied the request, so the next one gets it only if that is harmless. */
         if (!not_sent && !request->may_repeat)
             break;
     }
@@ -363,6 +400,7 @@ enum err client_call(struct client *client, const struct client_request *request
     struct why own = {0};
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &refusal, &own);
+
     bool is_refused = refusal.server != NULL && (err == ERR_IO || err == ERR_TIMEOUT);
     if (is_refused) { /* no server has applied the request, so return the saved 503 */
         reply_clear(reply);
@@ -370,6 +408,7 @@ enum err client_call(struct client *client, const struct client_request *request
         reply->server = refusal.server;
         buf_append_bytes(&reply->body, buf_bytes(&refusal.body));
     }
+
     client_reply_done(&refusal);
     return err == OK || is_refused ? OK : why_set(why, err, "%s", own.text);
 }

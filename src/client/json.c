@@ -31,6 +31,8 @@ enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct wh
     const struct jvalue *root = NULL;
     struct why own = {0};
     arena_init(arena);
+
+    /* The values point into the text, so the document needs its own copy. */
     text = bytes_of(arena_string(arena, text), text.len);
     enum err err = jvalue_parse(text, JVALUE_REPLY_DEPTH, arena, &root, &own);
     if (err == OK) {

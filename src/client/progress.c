@@ -24,14 +24,19 @@ static uint64_t interval_ms(const struct client_line *line)
 void client_line_set(struct client_line *line, const char *state, const char *text)
 {
     uint64_t now = clock_mono_ms();
+
+    /* A new state is shown at once. Otherwise the line is drawn at most once in each interval. */
     bool is_new = !line->is_drawn || strncmp(line->state, state, sizeof(line->state) - 1) != 0;
     if (line->is_quiet || (!is_new && now - line->drawn_ms < interval_ms(line)))
         return;
+
+    /* On a terminal, return to the start of the line and erase it. */
     struct buf plain = BUF_INIT;
     client_append_plain(bytes_of_string(text), &plain);
     fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", buf_string(&plain));
     buf_done(&plain);
     fflush(stderr);
+
     line->drawn_ms = now;
     line->is_drawn = true;
     snprintf(line->state, sizeof(line->state), "%s", state);
@@ -47,6 +52,7 @@ void client_print_bar(double progress, struct buf *out)
 {
     double part = MAX(progress, 0);
     part = MIN(part, 1);
+
     buf_append_string(out, "[");
     for (int i = 0; i < BAR_WIDTH; i++)
         buf_append_string(out, i < (int)(part * BAR_WIDTH) ? "#" : ".");
@@ -65,11 +71,13 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
     char count[CLIENT_COUNT_SIZE], rate_text[CLIENT_COUNT_SIZE];
     uint64_t total = progress->total;
     uint64_t rate = elapsed_ms > 0 ? (uint64_t)((double)done * 1000 / (double)elapsed_ms) : 0;
+
     buf_printf(out, "%s ", progress->label);
     if (total > 0 && progress->line.is_terminal)
         client_print_bar((double)done / (double)total, out);
     else if (total > 0)
         buf_printf(out, "%d %%", (int)((double)done / (double)total * 100));
+
     buf_printf(out, "%s%s %s, %s/s", total > 0 ? ", " : "", client_count_text(done, count), progress->unit,
                client_count_text(rate, rate_text));
     if (total > done && rate > 0)
@@ -86,6 +94,7 @@ static void draw(struct client_progress *progress, uint64_t done, const char *st
 
 void client_progress_set(struct client_progress *progress, uint64_t done)
 {
+    /* Work that ends within the first interval shows only its final line. */
     if (clock_mono_ms() - progress->started_ms >= interval_ms(&progress->line))
         draw(progress, done, "");
 }

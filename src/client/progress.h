@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 
+/* A line of progress with any text. */
 struct client_line {
     bool is_terminal, is_quiet, is_drawn;
     uint64_t drawn_ms;
@@ -16,6 +17,7 @@ struct client_line {
 };
 
 void client_line_start(struct client_line *line, bool is_quiet);
+/* Shows text: at once if `state` differs from that of the line drawn last, and otherwise only if a redraw is due. */
 void client_line_set(struct client_line *line, const char *state, const char *text);
 void client_line_end(struct client_line *line);
 /* Appends a bar such as "[######........] 45 %". progress is from 0 to 1. */

@@ -66,6 +66,7 @@ static size_t width_of(const char *text)
 {
     size_t ret = 0;
     while (*text != '\0') {
+        /* Decode one character of UTF-8. Its first byte has 5, 4 or 3 bits of the code, and each further byte has 6. */
         uint8_t c = (uint8_t)*text++;
         unsigned more = bytes_after(c);
         uint32_t code = more == 0 ? c : c & (0x3fu >> more);
@@ -110,6 +111,7 @@ void client_table_addf(struct client_table *table, const char *format, ...)
 struct client_table *client_table_new(const char *const *heads, size_t count)
 {
     assert(count > 0 && count <= COLUMNS_MAX);
+
     struct client_table *table = alloc_zero(sizeof(*table));
     table->columns = count;
     for (size_t i = 0; i < count; i++) {
@@ -133,11 +135,14 @@ void client_table_print(const struct client_table *table, struct buf *out)
 {
     size_t widths[COLUMNS_MAX] = {0};
     assert(table->cells_count % table->columns == 0);
+
     for (size_t i = 0; i < table->cells_count; i++) {
         size_t width = width_of(table->cells[i]);
         if (width > widths[i % table->columns])
             widths[i % table->columns] = width;
     }
+
+    /* The last column gets no padding on its right, so that lines do not end in spaces. */
     for (size_t i = 0; i < table->cells_count; i++) {
         size_t column = i % table->columns;
         bool is_last = column + 1 == table->columns;
@@ -154,6 +159,7 @@ const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE])
 {
     char digits[24];
     int len = snprintf(digits, sizeof(digits), "%llu", (unsigned long long)count);
+
     char *to = ret_text;
     for (int i = 0; i < len; i++) {
         if (i > 0 && (len - i) % 3 == 0)
@@ -170,10 +176,13 @@ struct client_plural client_plural(uint64_t count, const char *noun)
     char digits[CLIENT_COUNT_SIZE];
     int len = (int)strlen(noun);
     const char *ending = count == 1 ? "" : "s";
+
+    /* "entry" becomes "entries", but "key" becomes "keys". */
     if (count != 1 && len >= 2 && noun[len - 1] == 'y' && strchr("aeou", noun[len - 2]) == NULL) {
         len--;
         ending = "ies";
     }
+
     snprintf(ret.text, sizeof(ret.text), "%s %.*s%s", client_count_text(count, digits), len, noun, ending);
     return ret;
 }
@@ -187,6 +196,7 @@ const char *client_size_text(uint64_t bytes, char ret_text[CLIENT_COUNT_SIZE])
         value /= 1024;
         unit++;
     }
+
     snprintf(ret_text, CLIENT_COUNT_SIZE, unit == 0 ? "%.0f %s" : "%.1f %s", value, units[unit]);
     return ret_text;
 }

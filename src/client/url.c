@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+/* If *text begins with prefix, advances *text past it and returns true. */
 static bool take_prefix(const char **text, const char *prefix)
 {
     size_t len = strlen(prefix);
@@ -16,6 +17,7 @@ static bool take_prefix(const char **text, const char *prefix)
     return true;
 }
 
+/* Returns whether text can be a host name or an IP address, and fits into struct client_server. */
 static bool is_host(const char *text, size_t len, bool is_v6)
 {
     for (size_t i = 0; i < len; i++) {
@@ -34,19 +36,24 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     const char *at = text;
     if (!take_prefix(&at, "http://"))
         server.is_tls = take_prefix(&at, "https://");
+
     size_t len = strcspn(at, "/");
     if (at[len] == '/' && at[len + 1] != '\0')
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' must not have a path", text);
+
+    /* An IPv6 address is in brackets. `used` is the length of the host with them. */
     bool is_v6 = at[0] == '[';
     const char *host = is_v6 ? at + 1 : at;
     size_t host_len = strcspn(host, is_v6 ? "]/" : ":/");
     size_t used = is_v6 ? host_len + 2 : host_len;
     if (!is_host(host, host_len, is_v6) || used > len)
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
+
     bool has_port = used < len && at[used] == ':';
     uint64_t port = CLIENT_URL_PORT;
     if (has_port ? !number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) || port == 0 : used != len)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
+
     server.port = (uint16_t)port;
     memcpy(server.host, host, host_len);
     *ret_server = server;
