@@ -191,10 +191,16 @@ void admin_encode_result(struct buf *buf, const struct node_call *call)
 
 bool admin_decode_result(struct bytes bytes, struct node_call *call)
 {
-    if (call->kind == NODE_CALL_COMMAND)
-        return (call->result = msg_decode_result(bytes)) != NULL;
-    if (has_admin(call->kind))
-        return (call->admin = admin_decode(bytes)) != NULL;
+    if (call->kind == NODE_CALL_COMMAND) {
+        call->result = msg_decode_result(bytes);
+        return call->result != NULL;
+    }
+    if (has_admin(call->kind)) {
+        call->admin = admin_decode(bytes);
+        return call->admin != NULL;
+    }
+
+    /* TRANSFER and FULL_SYNC have no result. For all other kinds, the caller decodes the bytes. */
     if (call->kind != NODE_CALL_TRANSFER && call->kind != NODE_CALL_FULL_SYNC)
         call->answer = blob_copy(bytes);
     return true;

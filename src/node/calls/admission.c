@@ -63,8 +63,13 @@ void admission_tick(struct node *node)
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
 
     bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
-    uint64_t part = calls->late * 2 > calls->answered ? 2 : 8;
-    window = is_late ? window - window / part : window + window / 8 + 1;
+    bool are_most_late = calls->late * 2 > calls->answered;
+    if (!is_late)
+        window += window / 8 + 1;
+    else if (are_most_late)
+        window -= window / 2;
+    else
+        window -= window / 8;
 
     window = MIN(window, most);
     window = MAX(window, least);

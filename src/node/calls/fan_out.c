@@ -96,7 +96,11 @@ static void part_done(struct node_call *call, void *arg)
 static bool may_be_up(const struct group *group, node_id id)
 {
     const struct peer *peer = node_find_peer(group->node, id);
-    return peer != NULL && (group->role == RAFT_LEADER ? node_peer_is_up(group->node, id) : !peer->lost);
+    if (peer == NULL)
+        return false;
+    if (group->role == RAFT_LEADER)
+        return node_peer_is_up(group->node, id);
+    return !peer->lost;
 }
 
 /* Starts the part of the call for the node `to`, which may be this node. */

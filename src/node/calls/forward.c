@@ -37,7 +37,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     struct buf body = BUF_INIT;
     uint64_t left_ms = call->deadline_ms - node->now_ms;
     bool is_command = call->kind == NODE_CALL_COMMAND;
-    uint8_t kind = CALL_COMMAND;
+    enum call_kind kind = CALL_COMMAND;
     if (call->kind == NODE_CALL_READ) {
         kind = CALL_QUERY;
         query_encode_request(&body, call);
@@ -135,11 +135,11 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     enum err err = response->err;
     /* Only a call for the slot's leader can be routed again. A job request or a part of a fan_out is for one node,
      * and no other may answer in its place. */
-    bool is_leaders = call->kind != NODE_CALL_JOB && !call->priv.is_part;
+    bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
-    if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
+    if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
         forward_forget(node, call);
         list_remove(&call->priv.link);
         if (forward_call(node_group(node, call->slot), call, response->leader))
@@ -150,13 +150,13 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
     bool starts_or_stops = err == ERR_STARTING || err == ERR_DRAINING;
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
-    if (is_leaders && may_succeed_soon) {
+    if (is_for_leader && may_succeed_soon) {
         forward_forget(node, call);
         list_remove(&call->priv.link);
         if (leaderless_refused(node_group(node, call->slot), call))
             return;
     }
-    if (is_leaders && starts_or_stops)
+    if (is_for_leader && starts_or_stops)
         err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
 
     /* The response is final: end the call with its result. */
@@ -324,8 +324,11 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
 
     /* After a successful start, remote_done sends the response. After an error, on_done is not called. */
     struct why why = {0};
-    enum err err = remote_read(node, request, call) ? node_submit(node, call, &why)
-                                                    : why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
+    enum err err;
+    if (remote_read(node, request, call))
+        err = node_submit(node, call, &why);
+    else
+        err = why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
     if (err != OK) {
         call->err = err;
         call->why = why;

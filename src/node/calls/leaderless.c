@@ -26,8 +26,9 @@ static bool is_between_leaders(const struct group *group)
         return false;
 
     /* The core knows no leader. The group may still have the last one, or has lost it at leader_since_ms. */
-    return group->leader != 0 ||
-           (group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS);
+    if (group->leader != 0)
+        return true;
+    return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 
 /* Adds the call to the group's waiting calls. Returns false if the call may not wait, for example because
@@ -40,10 +41,12 @@ static bool wait_longer(struct group *group, struct node_call *call)
 
     if (call->priv.wait_until_ms == 0)
         call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
-    if (call->priv.is_remote || node->is_ending || call->priv.wait_until_ms <= node->now_ms ||
-        node->calls->leaderless_count >= NODE_LEADERLESS_MAX) {
+    if (call->priv.is_remote) /* it waits on the node that it came from */
         return false;
-    }
+    if (node->is_ending || call->priv.wait_until_ms <= node->now_ms)
+        return false;
+    if (node->calls->leaderless_count >= NODE_LEADERLESS_MAX)
+        return false;
 
     call->priv.stage = WAITER_LEADERLESS;
     node->calls->leaderless_count++;

@@ -24,7 +24,8 @@ enum {
     READ_RETRY_MS = 1000,
     QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
     BODY_MAX_BYTES = 1024 * 1024, /* fits the largest request, a lookup of 2,001 client_msg_no values in one channel */
-    ANSWER_HEAD_BYTES = 64
+    ANSWER_HEAD_BYTES = 64,
+    BLOCK_LENGTH_MAX_BYTES = 10 /* the varint that buf_put_block writes before a block */
 };
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
@@ -95,13 +96,15 @@ void query_elsewhere(struct group *group, struct node_call *call)
     /* Some reads cannot be forwarded: a local read, a read without queries, and any read on a new node that does not
      * know the history id yet. The positions and cursors of clients contain that id, and a node can learn the
      * leaders before it. */
-    if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0)
+    if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0 || call->read.queries_count == 0) {
         refuse_unready(group, call, ERR_UNREADY, "");
-    else if (call->read.queries_count == 0)
-        refuse_unready(group, call, ERR_UNREADY, "");
-    else if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return;
-    else if (!ask_member(group, call))
+    }
+
+    /* During an election, wait for its winner. */
+    if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
+        return;
+    if (!ask_member(group, call))
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
 }
 
@@ -162,10 +165,12 @@ void query_tick(struct node *node)
 {
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = WAITER_OF(item);
-        if (call->kind == NODE_CALL_READ && call->read.min_index == 0 && call->priv.hops < QUERY_HOPS_MAX &&
-            node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS) {
+        if (call->kind != NODE_CALL_READ || call->read.min_index != 0)
+            continue;
+
+        bool is_overdue = node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS;
+        if (is_overdue && call->priv.hops < QUERY_HOPS_MAX)
             query_lost(node_group(node, call->slot), call, "it did not answer");
-        }
     }
 }
 
@@ -192,6 +197,15 @@ static void query_answered(struct group *group, struct node_call *call, const st
     waiter_finish(group->node, call, OK, NULL);
 }
 
+/* Returns whether the error concerns only the node that was asked, so that another member may be able to answer. */
+static bool may_succeed_elsewhere(enum err err)
+{
+    bool does_not_lead = err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
+    bool is_unavailable = err == ERR_UNREADY || err == ERR_DRAINING || err == ERR_STARTING;
+    bool has_failed = err == ERR_OUTCOME_UNKNOWN || err_kind(err) == ERR_KIND_BROKEN;
+    return does_not_lead || is_unavailable || has_failed || err == ERR_NOT_SUPPORTED;
+}
+
 void query_response(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct node *node = group->node;
@@ -206,10 +220,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
         return;
     }
 
-    /* These errors concern only the node that was asked, so another member may be able to answer. */
-    if (err == ERR_NOT_LEADER || err == ERR_UNREADY || err == ERR_DRAINING || err == ERR_STARTING ||
-        err == ERR_NOT_SUPPORTED || err == ERR_TRANSFERRING || err == ERR_OUTCOME_UNKNOWN ||
-        err_kind(err) == ERR_KIND_BROKEN) {
+    if (may_succeed_elsewhere(err)) {
         query_lost(group, call, said);
         return;
     }
@@ -335,7 +346,7 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
 
     if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
-    if (err == OK && asked->encoded.len + block.len + 10 > max) {
+    if (err == OK && asked->encoded.len + block.len + BLOCK_LENGTH_MAX_BYTES > max) {
         err = why_set(&asked->why, ERR_TOO_LARGE,
                       "the answer is larger than %zu bytes, the limit between nodes: read "
                       "less at a time, or send the request to node %u",
@@ -421,8 +432,9 @@ static enum err asked_read(struct asked *asked, slot_id slot, struct why *why)
 
 void query_receive(struct node *node, node_id from, const struct call_request *request)
 {
-    if (node->calls->queries_open >= NODE_QUERIES_MAX ||
-        node->calls->queries_bytes + request->body.len > NODE_QUERIES_MAX_BYTES || request->body.len > BODY_MAX_BYTES) {
+    bool is_full = node->calls->queries_open >= NODE_QUERIES_MAX ||
+                   node->calls->queries_bytes + request->body.len > NODE_QUERIES_MAX_BYTES;
+    if (is_full || request->body.len > BODY_MAX_BYTES) {
         respond(node, from,
                 &(struct call_response){.id = request->id,
                                         .err = ERR_BUSY,

@@ -48,13 +48,19 @@ static void read_end(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, OK, NULL);
 }
 
+/* Returns whether the read need not wait any longer: its log index is applied. After a restore, all reads also wait
+ * until the messages that have expired since the backup are deleted. */
+static bool is_satisfied(const struct group *group, const struct node_call *call)
+{
+    return call->priv.index <= group->applied && !group->is_restored;
+}
+
 /* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */
 static void read_wait(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
 
-    /* After a restore, all reads wait until the messages that have expired since the backup are deleted. */
-    if (!replica_may(group, REPLICA_READ) || (call->priv.index <= group->applied && !group->is_restored)) {
+    if (!replica_may(group, REPLICA_READ) || is_satisfied(group, call)) {
         read_end(group, call);
         return;
     }
@@ -217,10 +223,13 @@ void read_done(struct group *group, const struct raft_read_done *done)
 
 void read_applied(struct group *group)
 {
-    for (struct list *item = list_first(&group->calls->reads_waiting);
-         item != NULL && WAITER_OF(item)->priv.index <= group->applied && !group->is_restored;
-         item = list_first(&group->calls->reads_waiting)) {
-        read_end(group, WAITER_OF(item));
+    /* The list is sorted by log index, and read_end removes the call from it. */
+    struct list *waiting = &group->calls->reads_waiting;
+    while (!list_is_empty(waiting)) {
+        struct node_call *call = WAITER_OF(list_first(waiting));
+        if (!is_satisfied(group, call))
+            return;
+        read_end(group, call);
     }
 }
 

@@ -51,6 +51,22 @@ void route_postpone(struct group *group, struct node_call *call, enum err err, c
         waiter_finish(group->node, call, err, text);
 }
 
+/* Forwards a call to the slot's leader, which is another node. If no leader is known, the call waits for one or is
+ * refused. */
+static void pass_to_leader(struct group *group, struct node_call *call)
+{
+    node_id to = group_route(group);
+    if (to != 0) {
+        if (!forward_call(group, call, to))
+            waiter_finish(group->node, call, ERR_NOT_LEADER, NULL);
+        return;
+    }
+
+    /* Only a node with a replica sees the slot's elections, so only such a node lets the call wait. */
+    if (!atomic_load(&group->holds) || !leaderless_wait(group, call))
+        waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
+}
+
 /* Returns whether this leader has applied no entry beyond the log that it had at its start. Until it has, it may not
  * know all blocked users and deletes that it knew before the restart. It would then let payloads into the log that
  * must be withheld from it (msg_withhold). */
@@ -127,10 +143,11 @@ static void route_propose(struct group *group, struct node_call *call)
     if (err != OK) {
         /* The core may have stepped down in this turn, or be transferring the leadership. The call then waits for
          * the next leader. */
-        bool waits = err == ERR_NOT_LEADER ? leaderless_refused(group, call)
-                                           : err == ERR_TRANSFERRING && leaderless_wait(group, call);
-        if (!waits)
-            waiter_finish(node, call, err, NULL);
+        if (err == ERR_NOT_LEADER && leaderless_refused(group, call))
+            return;
+        if (err == ERR_TRANSFERRING && leaderless_wait(group, call))
+            return;
+        waiter_finish(node, call, err, NULL);
         return;
     }
 
@@ -141,25 +158,13 @@ static void route_propose(struct group *group, struct node_call *call)
 
 void route_command(struct group *group, struct node_call *call)
 {
-    struct node *node = group->node;
-    if (group->role == RAFT_LEADER) {
-        if (time_is_known(node))
-            route_propose(group, call);
-        else
-            route_postpone(group, call, ERR_NO_LEADER,
-                           "the leader does not know the time: see its alarm clock_unconfirmed");
-        return;
-    }
-
-    /* Another node leads, or none. Only a node with a replica takes part in elections, so only it waits for a
-     * leader. */
-    node_id to = group_route(group);
-    if (to == 0) {
-        if (!atomic_load(&group->holds) || !leaderless_wait(group, call))
-            waiter_finish(node, call, ERR_NO_LEADER, NULL);
-    } else if (!forward_call(group, call, to)) {
-        waiter_finish(node, call, ERR_NOT_LEADER, NULL);
-    }
+    if (group->role != RAFT_LEADER)
+        pass_to_leader(group, call);
+    else if (time_is_known(group->node))
+        route_propose(group, call);
+    else
+        route_postpone(group, call, ERR_NO_LEADER,
+                       "the leader does not know the time: see its alarm clock_unconfirmed");
 }
 
 /* Returns whether `peer` is more up to date than `other`. The applied index counts first: a node whose reads hang
@@ -188,11 +193,7 @@ void route_transfer(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     if (group->role != RAFT_LEADER) {
-        node_id to = group_route(group);
-        if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
-            return;
-        if (to == 0 || !forward_call(group, call, to))
-            waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
+        pass_to_leader(group, call);
         return;
     }
 
@@ -208,11 +209,15 @@ void route_transfer(struct group *group, struct node_call *call)
     }
 
     /* Do not start a transfer to a node that is down, because the slot accepts no commands during a transfer. */
-    enum err err =
-        node_peer_is_up(node, call->transfer.to) ? raft_transfer(group->raft, call->transfer.to) : ERR_CONFLICT;
+    enum err err = ERR_CONFLICT;
+    if (node_peer_is_up(node, call->transfer.to))
+        err = raft_transfer(group->raft, call->transfer.to);
+    if (err == ERR_IGNORED || err == ERR_CONFLICT) { /* the target cannot lead */
+        waiter_finish(node, call, ERR_CONFLICT, text);
+        return;
+    }
     if (err != OK) {
-        bool is_unfit = err == ERR_IGNORED || err == ERR_CONFLICT;
-        waiter_finish(node, call, is_unfit ? ERR_CONFLICT : err, is_unfit ? text : NULL);
+        waiter_finish(node, call, err, NULL);
         return;
     }
 
@@ -230,17 +235,11 @@ void route_retry_all(struct node *node)
 
 bool route_to_leader(struct group *group, struct node_call *call)
 {
-    struct node *node = group->node;
-
     /* Ask the core too: it may have stepped down in this turn, and group->role follows only in ready.c. */
     if (group->role == RAFT_LEADER && raft_role(group->raft) == RAFT_LEADER)
         return false;
 
-    node_id to = group_route(group);
-    if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
-        return true;
-    if (to == 0 || !forward_call(group, call, to))
-        waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
+    pass_to_leader(group, call);
     return true;
 }
 

@@ -112,46 +112,47 @@ void waiter_add(struct list *list, struct node_call *call)
     list_append(before->next, &call->priv.link);
 }
 
-/* Ends an unfinished call at its deadline or at shutdown, with the error that fits its stage. */
-static void waiter_end(struct node *node, struct node_call *call, bool by_deadline)
+/* Ends an unfinished call at its deadline, with the error that fits its stage. */
+static void end_at_deadline(struct node *node, struct node_call *call)
 {
-    const char *late = "the deadline passed";
-
     /* A read has no effects, so its outcome is not unknown even if it was forwarded. */
     if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
-        enum err late_err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
-        if (by_deadline)
-            waiter_finish(node, call, late_err, "the member that was asked did not answer before the deadline");
-        else
-            waiter_finish(node, call, ERR_DRAINING, NULL);
+        enum err err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
+        waiter_finish(node, call, err, "the member that was asked did not answer before the deadline");
         return;
     }
 
     switch ((enum waiter_stage)call->priv.stage) {
     case WAITER_PROPOSED:
     case WAITER_FORWARDED:
-        waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,
-                      by_deadline ? "the deadline passed after the command was proposed"
-                                  : "the node stopped after the command was proposed");
+        waiter_finish(node, call, ERR_OUTCOME_UNKNOWN, "the deadline passed after the command was proposed");
         return;
     case WAITER_NEW:
     case WAITER_LEADERLESS:
     case WAITER_ASKED:
     case WAITER_TRANSFER:
-        waiter_finish(node, call, by_deadline ? ERR_NO_LEADER : ERR_DRAINING,
-                      by_deadline ? "no leader answered before the deadline" : NULL);
+        waiter_finish(node, call, ERR_NO_LEADER, "no leader answered before the deadline");
         return;
     case WAITER_UNCHECKED:
-        waiter_finish(node, call, by_deadline ? ERR_BUSY : ERR_DRAINING,
-                      by_deadline ? "the rows that the request needs were not read before the deadline" : NULL);
+        waiter_finish(node, call, ERR_BUSY, "the rows that the request needs were not read before the deadline");
         return;
     case WAITER_PENDING:
-        waiter_finish(node, call, by_deadline ? ERR_TIMEOUT : ERR_DRAINING, by_deadline ? late : NULL);
+        waiter_finish(node, call, ERR_TIMEOUT, "the deadline passed");
         return;
     case WAITER_APPLYING:
-        waiter_finish(node, call, by_deadline ? ERR_TOO_STALE : ERR_DRAINING, by_deadline ? late : NULL);
+        waiter_finish(node, call, ERR_TOO_STALE, "the deadline passed");
         return;
     }
+}
+
+/* Ends an unfinished call because the node stops. It is refused, unless it may still take effect. */
+static void end_at_shutdown(struct node *node, struct node_call *call)
+{
+    bool is_forwarded_change = call->priv.stage == WAITER_FORWARDED && call->kind != NODE_CALL_READ;
+    if (call->priv.stage == WAITER_PROPOSED || is_forwarded_change)
+        waiter_finish(node, call, ERR_OUTCOME_UNKNOWN, "the node stopped after the command was proposed");
+    else
+        waiter_finish(node, call, ERR_DRAINING, NULL);
 }
 
 /* Returns the open call with the earliest deadline, or NULL. */
@@ -170,19 +171,19 @@ uint64_t calls_next_deadline_ms(const struct node *node)
 void calls_expire(struct node *node)
 {
     while (calls_next_deadline_ms(node) <= node->now_ms)
-        waiter_end(node, soonest(node), true);
+        end_at_deadline(node, soonest(node));
 }
 
 void waiter_end_all(struct node *node)
 {
     for (struct node_call *call = soonest(node); call != NULL; call = soonest(node))
-        waiter_end(node, call, false);
+        end_at_shutdown(node, call);
 }
 
 void waiter_end_list(struct node *node, struct list *list)
 {
     for (struct list *item = list_first(list); item != NULL; item = list_first(list))
-        waiter_end(node, WAITER_OF(item), false);
+        end_at_shutdown(node, WAITER_OF(item));
 }
 
 /* ---- commands of this node in the log -------------------------------------------------------- */
