@@ -31,12 +31,12 @@ static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
     uint64_t since_ms = atomic_load(&disk->here_since_ms);
+    if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000)
+        return;
 
     /* The loop's thread may finish its part at this moment. The thread that resets here_since_ms continues the loop. */
-    if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000 ||
-        !atomic_compare_exchange_strong(&disk->here_since_ms, &since_ms, 0)) {
+    if (!atomic_compare_exchange_strong(&disk->here_since_ms, &since_ms, 0))
         return;
-    }
 
     mutex_unlock(&disk->lock);
     disk->thread_until_ms = clock_mono_ms() + STALLED_FOR_MS;
@@ -66,11 +66,12 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
 /* Reports the part that has just finished, then runs and reports the remaining parts of the job. */
 static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more)
 {
-    for (;; has_more = node_disk_run(job)) {
+    for (;;) {
         atomic_fetch_add(&disk->parts_done, 1);
         disk->on_part(disk->arg);
         if (!has_more)
             return;
+        has_more = node_disk_run(job);
     }
 }
 
@@ -140,7 +141,8 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
-    *excess_us = *excess_us + took_us > SHORT_US ? *excess_us + took_us - SHORT_US : 0;
+    uint64_t sum_us = *excess_us + took_us;
+    *excess_us = sum_us > SHORT_US ? sum_us - SHORT_US : 0;
     if (*excess_us <= EXCESS_MAX_US)
         return;
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connects the node to src/net: passes network events to the node, and implements the functions of struct node_world
  * that send. Also stores the incarnation and start counter of each peer. Thread: loop. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -100,7 +101,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
 static void on_peer_up(const struct net_peer_info *info, void *arg)
 {
     struct real *real = arg;
-    log_debug("node", "peer is up", "peer=%u boot=%llu", (unsigned)info->id, (unsigned long long)info->boot);
+    log_debug("node", "peer is up", "peer=%u boot=%" PRIu64, (unsigned)info->id, info->boot);
     node_peer_up(real->node, info->id,
                  &(struct node_peer_hello){.http_address = info->http_address,
                                            .version = info->software,
@@ -286,17 +287,18 @@ static enum err links_members(struct real *real, const struct members *table, st
         memcpy(member->name, row->name, sizeof(member->name));
         (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
 
-        enum err err = row->id == node_self(real->node) || member->is_removed ? OK : recall_peer(real, member, why);
-        if (err != OK)
-            return err;
+        if (row->id != node_self(real->node) && !member->is_removed) {
+            enum err err = recall_peer(real, member, why);
+            if (err != OK)
+                return err;
+        }
 
         /* The table's incarnation takes precedence. The stored start counter and its nonce are valid only for the same
          * incarnation. */
-        if (row->incarnation != 0) {
-            bool is_same = member->incarnation == row->incarnation;
+        if (row->incarnation != 0 && row->incarnation != member->incarnation) {
             member->incarnation = row->incarnation;
-            member->boot = is_same ? member->boot : 0;
-            member->has_nonce = is_same && member->has_nonce;
+            member->boot = 0;
+            member->has_nonce = false;
         }
     }
     return OK;

@@ -271,7 +271,9 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
         return OK;
 
     boot->has_ballast = err == OK && bytes != 0 && bytes == options->disk_ballast_bytes;
-    return err != OK || boot->has_ballast ? err : ballast_set(real->ballast_path, 0, why);
+    if (err != OK || boot->has_ballast)
+        return err;
+    return ballast_set(real->ballast_path, 0, why);
 }
 
 /* Removes the ballast file, so that the store can be opened on a full disk. Returns whether it removed the file. */
@@ -341,9 +343,9 @@ static struct real_memory real_divide_memory(const struct node_options *options)
     struct real_memory ret = {.memtables = MIN(bytes / 2, (uint64_t)STORE_MEMTABLE_BYTES), .channels = bytes / 4};
     ret.blocks = bytes - ret.memtables - ret.channels;
 
-    log_info("node", "memory for caches", "total_mib=%llu memtables_mib=%llu channels_mib=%llu blocks_mib=%llu",
-             (unsigned long long)bytes >> 20, (unsigned long long)ret.memtables >> 20,
-             (unsigned long long)ret.channels >> 20, (unsigned long long)ret.blocks >> 20);
+    log_info("node", "memory for caches",
+             "total_mib=%" PRIu64 " memtables_mib=%" PRIu64 " channels_mib=%" PRIu64 " blocks_mib=%" PRIu64,
+             bytes >> 20, ret.memtables >> 20, ret.channels >> 20, ret.blocks >> 20);
     return ret;
 }
 

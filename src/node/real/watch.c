@@ -16,7 +16,8 @@ static void watch_run(void *arg)
     while (!watch->is_stopped) {
         /* The counter is 0 until the loop has begun. That time does not count. */
         uint64_t steps = atomic_load(&watch->steps);
-        stalled_checks = steps != 0 && steps == before ? stalled_checks + 1 : 0;
+        bool is_stalled = steps != 0 && steps == before;
+        stalled_checks = is_stalled ? stalled_checks + 1 : 0;
         before = steps;
         if (stalled_checks == NODE_DISK_STUCK_MS / REAL_WATCH_MS)
             real_fatal(CONTAINER_OF(watch, struct real, watch), ERR_DISK_FAILED,
