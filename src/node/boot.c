@@ -62,7 +62,8 @@ static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, 
     raft_term at = 0;
     while (low < high) {
         /* Try the last entry first, because the rest of the log usually has one term. Then bisect. */
-        raft_index middle = low == first && high == last ? last : low + (high - low + 1) / 2;
+        bool is_first_try = low == first && high == last;
+        raft_index middle = is_first_try ? last : low + (high - low + 1) / 2;
         enum err err = boot_term(node, slot, middle, run, &at, why);
         if (err != OK)
             return err;
@@ -97,7 +98,7 @@ static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run
 }
 
 /* Returns the last log index that needs no applying: the entries up to it are applied, or have left the log. */
-static raft_index settled_of(const struct boot_run *run)
+static raft_index settled_index(const struct boot_run *run)
 {
     return MAX(run->boot.applied, run->boot.base.index);
 }
@@ -119,20 +120,20 @@ static enum err boot_later_config(struct boot_run *run, const struct raftlog_ent
  * an entry is missing or damaged, the log is treated as ending before that entry. */
 static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
-    raft_index next = settled_of(run) + 1;
+    raft_index next = settled_index(run) + 1;
     raft_index last = run->boot.last;
     struct store_iter *iter = store_iter_entries(node->store, slot, next, last);
-    enum err bad = OK;
-    while (bad == OK && store_iter_next(iter)) {
+    enum err decode_err = OK;
+    while (decode_err == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
-        bad = boot_later_config(run, row, why);
+        decode_err = boot_later_config(run, row, why);
         run->sizes = alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
         next++;
     }
     enum err err = store_iter_done(iter);
 
-    if (bad != OK)
+    if (decode_err != OK)
         return why_wrap(why, "slot %u: a configuration in its log", slot);
     if (err == OK && next == last + 1)
         return OK;
@@ -161,22 +162,22 @@ static void boot_add_config(struct boot_run *run, const struct raft_config_at *a
 static enum err boot_config_rows(struct group *group, struct boot_run *run, struct store_batch *batch, struct why *why)
 {
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
-    enum err bad = OK;
-    while (bad == OK && store_iter_next(iter)) {
+    enum err decode_err = OK;
+    while (decode_err == OK && store_iter_next(iter)) {
         struct raft_config_at at;
         at.pos.index = store_iter_seq(iter);
-        if (at.pos.index > settled_of(run)) {
+        if (at.pos.index > settled_index(run)) {
             store_remove_config(batch, group->slot, at.pos.index);
             continue;
         }
 
-        bad = wire_config_decode(store_iter_config(iter, &at.pos.term), &at.config, why);
+        decode_err = wire_config_decode(store_iter_config(iter, &at.pos.term), &at.config, why);
         boot_add_config(run, &at);
         group_add_config_row(group, at.pos.index);
     }
     enum err err = store_iter_done(iter);
 
-    if (bad != OK)
+    if (decode_err != OK)
         return why_wrap(why, "slot %u: its configuration", group->slot);
     return err == OK ? OK : boot_fault(group->slot, err, "cannot read the configurations", 0, why);
 }
@@ -273,9 +274,9 @@ static enum err boot_restored(struct node *node, struct group *group, struct boo
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, NULL, group->slot, STORE_SLOT_RESTORED, &run->value, &bytes);
     group->is_restored = err == OK;
-    return err == OK || err == ERR_NOT_FOUND
-               ? OK
-               : boot_fault(group->slot, err, "cannot read the mark of a restore", 0, why);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return boot_fault(group->slot, err, "cannot read the mark of a restore", 0, why);
+    return OK;
 }
 
 /* Reads the stored flag that says that the log may have lost entries. Normally only a full install clears the flag.
@@ -294,7 +295,8 @@ static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *r
         return boot_fault(slot, err, "cannot read whether the log is complete", 0, why);
 
     const struct raft_config *config = &run->configs[run->configs_count - 1].config;
-    if (is_suspect && !is_lost && config->voters_count == 1 && config->voters[0] == node->options.id)
+    bool is_only_voter = config->voters_count == 1 && config->voters[0] == node->options.id;
+    if (is_suspect && !is_lost && is_only_voter)
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     else
         run->boot.suspect_log |= is_suspect;
@@ -318,12 +320,11 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
     if (err != OK)
         return boot_fault(slot, err, "cannot read the bounds of the log", 0, why);
 
-    if (err == OK) {
-        err = boot_marker(node, slot, run, why);
-        err = err == OK ? boot_quarantine(node, slot, run, why) : err;
-        if (err != OK)
-            return err;
-    }
+    err = boot_marker(node, slot, run, why);
+    if (err == OK)
+        err = boot_quarantine(node, slot, run, why);
+    if (err != OK)
+        return err;
 
     boot->term = hard.term;
     boot->vote = hard.vote;

@@ -168,10 +168,10 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
 /* Lowers the log position in the promise file before entries are overwritten by entries of an older term. Otherwise
  * a crash between the write of the log and the write of the promise file would leave a log that ends before the
  * position in the promise file, and the next start would take that for lost data. */
-static enum err promise_less(const struct node_disk_job *job, struct why *why)
+static enum err lower_promises(const struct node_disk_job *job, struct why *why)
 {
     struct promise *promise = store_promise(job->node->store);
-    bool is_less = false;
+    bool is_lowered = false;
     for (uint32_t i = 0; i < job->write.tickets_count; i++) {
         const struct disk_ticket *ticket = &job->write.tickets[i];
         struct promise_row row;
@@ -183,13 +183,16 @@ static enum err promise_less(const struct node_disk_job *job, struct why *why)
             row.last_term = ticket->promise.last_term;
             row.last_index = ticket->promise.last_index;
             promise_set(promise, ticket->slot, &row);
-            is_less = true;
+            is_lowered = true;
         }
     }
 
+    if (!is_lowered)
+        return OK;
+
     /* The lower position must be durable before the log is changed. */
-    enum err err = is_less ? promise_write(promise, why) : OK;
-    return is_less && err == OK ? promise_sync(promise, why) : err;
+    enum err err = promise_write(promise, why);
+    return err == OK ? promise_sync(promise, why) : err;
 }
 
 static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
@@ -206,7 +209,7 @@ static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct 
  * Nothing is synced before the part WRITE. */
 static enum err job_install(struct node_disk_job *job, struct why *why)
 {
-    enum err err = job->installed_count > 0 ? promise_less(job, why) : OK;
+    enum err err = job->installed_count > 0 ? lower_promises(job, why) : OK;
     for (uint32_t i = 0; i < job->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
         err = store_write(job->node->store, job->installed[i].batch, false, why);
@@ -259,14 +262,17 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
 
     /* Record the digests that the loop wants and that were not recorded above. */
-    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++)
-        if (job->apply.runs[r].wants_state && job->apply.runs[r].waiting == 0 && job->apply.runs[r].applied.index == 0)
-            err = job_note_state(node, &job->apply.runs[r], why);
+    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
+        struct disk_run *run = &job->apply.runs[r];
+        bool is_recorded = run->applied.index != 0;
+        if (run->wants_state && run->waiting == 0 && !is_recorded)
+            err = job_note_state(node, run, why);
+    }
     return err;
 }
 
 /* Triggers the failpoints for install markers, log compactions and installs, before or after the write is synced. */
-static void write_passes(const struct node_disk_job *job, bool is_synced)
+static void write_failpoints(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
     if (!list_is_empty(&job->write_tasks) && !is_synced)
@@ -305,14 +311,14 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     uint64_t began_us = node_now_us(node);
     enum err err = run_tasks(&job->write_tasks, job->write.batch, why);
     if (err == OK)
-        err = promise_less(job, why);
+        err = lower_promises(job, why);
 
     if (err == OK) {
-        write_passes(job, false);
+        write_failpoints(job, false);
         FAILPOINT("write.begin");
         err = write_batch(node, &job->write, job->installed_count > 0, why);
         FAILPOINT("write.synced");
-        write_passes(job, true);
+        write_failpoints(job, true);
     }
     if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");

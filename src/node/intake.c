@@ -70,7 +70,7 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
 }
 
 /* Decodes an INSTALL frame, which has one chunk of an install, and passes it to catchup/. */
-static enum err frame_install(struct node *node, node_id from, struct bytes body, struct why *why)
+static enum err receive_install(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     struct chunk chunk;
     enum err err = chunk_decode(body, &chunk, why);
@@ -87,6 +87,30 @@ static enum err frame_install(struct node *node, node_id from, struct bytes body
     return OK;
 }
 
+/* Decodes a CLOCK frame, which has the sender's clock and the times of the last backups that it knows of. */
+static enum err receive_clock(struct node *node, node_id from, struct bytes body, struct why *why)
+{
+    struct frame_clock clock;
+    enum err err = frame_decode_clock(body, &clock, why);
+    if (err != OK)
+        return err;
+
+    time_receive(node, from, &clock);
+    last_backup_hear(node, NODE_BACKUP_ANY, clock.last_backup_ms);
+    last_backup_hear(node, NODE_BACKUP_FULL, clock.last_full_backup_ms);
+    return OK;
+}
+
+static enum err receive_digests(struct node *node, node_id from, struct bytes body, struct why *why)
+{
+    const struct wire_digest *digests;
+    uint32_t count;
+    enum err err = digest_decode(body, &node->scratch, &digests, &count, why);
+    if (err == OK)
+        digest_receive(node, from, digests, count);
+    return err;
+}
+
 enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why)
 {
     ASSERT_THREAD(&node->loop);
@@ -95,28 +119,14 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
 
     node->now_ms = node_now_us(node) / 1000;
     if (kind == FRAME_INSTALL)
-        return frame_install(node, from, body, why);
+        return receive_install(node, from, body, why);
     if (kind == FRAME_NOTIFICATION)
         return subscriptions_receive(node, from, body, why);
-
-    if (kind == FRAME_CLOCK) {
-        struct frame_clock clock;
-        enum err err = frame_decode_clock(body, &clock, why);
-        if (err != OK)
-            return err;
-        time_receive(node, from, &clock);
-        last_backup_hear(node, NODE_BACKUP_ANY, clock.last_backup_ms);
-        last_backup_hear(node, NODE_BACKUP_FULL, clock.last_full_backup_ms);
-        return OK;
-    }
-
-    const struct wire_digest *digests;
-    uint32_t count;
-    enum err err = kind == FRAME_DIGESTS ? digest_decode(body, &node->scratch, &digests, &count, why)
-                                         : why_set(why, ERR_BAD_FORMAT, "unexpected frame of kind %u", kind);
-    if (err == OK)
-        digest_receive(node, from, digests, count);
-    return err;
+    if (kind == FRAME_CLOCK)
+        return receive_clock(node, from, body, why);
+    if (kind == FRAME_DIGESTS)
+        return receive_digests(node, from, body, why);
+    return why_set(why, ERR_BAD_FORMAT, "unexpected frame of kind %u", kind);
 }
 
 void node_peer_down(struct node *node, node_id id, bool is_gone)

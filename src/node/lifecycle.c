@@ -69,6 +69,22 @@ static int by_name(const void *a, const void *b)
     return name_compare(((const struct node_member *)a)->name, ((const struct node_member *)b)->name);
 }
 
+static bool is_id_taken(const struct node_member *members, uint32_t count, node_id id)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].id == id)
+            return true;
+    return false;
+}
+
+static node_id lowest_free_id(const struct node_member *members, uint32_t count)
+{
+    node_id id = 1;
+    while (is_id_taken(members, count, id))
+        id++;
+    return id;
+}
+
 /* Sorts the members by name, and assigns the ids that they would have in a new cluster. A name that is a number is
  * also the id; the other names get the lowest free ids. */
 static void number_members(struct node_member *members, uint32_t count)
@@ -76,13 +92,10 @@ static void number_members(struct node_member *members, uint32_t count)
     qsort(members, count, sizeof(*members), by_name);
     for (uint32_t i = 0; i < count; i++) {
         /* Names that are numbers are sorted first, so no later member can claim an id that is chosen here. */
-        node_id id = members[i].id != 0 ? members[i].id : name_number(members[i].name);
-        for (node_id next = 1; id == 0; next++) {
-            id = next;
-            for (uint32_t k = 0; k < i; k++)
-                id = members[k].id == next ? 0 : id;
-        }
-        members[i].id = id;
+        if (members[i].id == 0)
+            members[i].id = name_number(members[i].name);
+        if (members[i].id == 0)
+            members[i].id = lowest_free_id(members, i);
     }
 }
 
@@ -148,8 +161,8 @@ static void groups_new(struct node *node)
 }
 
 /* Allocates a node and the state of all its parts. The caller then loads what is stored. */
-static struct node *make(const struct node_options *options, const struct node_world *world, struct store *store,
-                         struct msg *msg, const struct node_boot *boot)
+static struct node *alloc_node(const struct node_options *options, const struct node_world *world, struct store *store,
+                               struct msg *msg, const struct node_boot *boot)
 {
     struct node *node = alloc_zero(sizeof(*node));
     node->world = *world;
@@ -193,7 +206,7 @@ enum err node_new(const struct node_options *options, const struct node_world *w
     if (err != OK)
         return err;
 
-    struct node *node = make(options, world, store, msg, boot);
+    struct node *node = alloc_node(options, world, store, msg, boot);
 
     /* Load what is stored. The groups come last, because they need the members. */
     err = time_boot(node, why);

@@ -58,7 +58,8 @@ static void answer(struct group *group, struct node_call *call)
     if (err == OK)
         call->answer = blob_copy(buf_bytes(&out));
     buf_done(&out);
-    waiter_finish(node, call, err, err == OK || why.err == OK ? NULL : why.text);
+    bool has_text = err != OK && why.err != OK;
+    waiter_finish(node, call, err, has_text ? why.text : NULL);
 }
 
 void node_request(struct group *group, struct node_call *call)
@@ -74,13 +75,13 @@ void node_request(struct group *group, struct node_call *call)
 
     if (node_find_peer(node, call->job.node) == NULL) {
         (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/cluster lists them",
-                       (uint64_t)call->job.node);
+                       call->job.node);
         waiter_finish(node, call, ERR_NOT_FOUND, text);
         return;
     }
     if (!forward_call(group, call, call->job.node)) {
         (void)snprintf(text, sizeof(text), "cannot reach node %" PRIu64 " from here: retry, or send the request to it",
-                       (uint64_t)call->job.node);
+                       call->job.node);
         waiter_finish(node, call, ERR_BUSY, text);
     }
 }

@@ -7,7 +7,7 @@
 #include "sys/log.h"
 
 /* Whether the slot has no leader, and too few nodes are up to elect one. */
-static bool has_lost(const struct group *group)
+static bool has_lost_majority(const struct group *group)
 {
     const struct node *node = group->node;
     struct raft_status status;
@@ -26,7 +26,7 @@ void outage_second(struct node *node)
     struct outage *outage = &node->driver->outage;
     uint32_t lost = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
-        lost += has_lost(&node->groups[i]);
+        lost += has_lost_majority(&node->groups[i]);
 
     if (lost == 0) {
         if (outage->is_logged) {

@@ -43,10 +43,10 @@ static void ready_truncate(struct group *group, raft_index from)
     FAILPOINT("log.truncate");
     store_truncate_suffix(batch, group->slot, from);
 
-    if (from <= group->last.index)
-        purge_discarded(group, from);
-    if (from <= group->last.index)
+    if (from <= group->last.index) {
+        purge_discarded(group, from); /* the payloads stay in the log's files until a purge */
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
+    }
     tail_truncate(&group->tail, from);
     ready_limit_replay(group, from - 1);
 
@@ -147,10 +147,10 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
     struct store_iter *iter = store_iter_entries(node->store, group->slot, from, to);
     while ((count == 0 || node_now_us(node) < end_us) && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
-        if (row->index != from + count || row->term != raft_term_at(group->raft, row->index) ||
-            (count > 0 && *bytes + row->payload.len > bytes_max)) {
+        if (row->index != from + count || row->term != raft_term_at(group->raft, row->index))
             break;
-        }
+        if (count > 0 && *bytes + row->payload.len > bytes_max) /* the first entry is always taken */
+            break;
 
         struct raft_entry *entry = &entries[count++];
         *entry = (struct raft_entry){
@@ -393,7 +393,7 @@ static void ready_take(struct group *group)
     assert(node->tail_bytes >= tail_bytes);
 
     /* Compare the leaders first, because the steps below copy the new term and leader to the group. */
-    bool is_other = update.leader != group->leader || update.role != group->role;
+    bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
 
     ready_persist(group, &update);
@@ -410,7 +410,7 @@ static void ready_take(struct group *group)
 
     ready_roles(group, &update);
     ready_installs(group, &update);
-    if (is_other && group->leader != 0)
+    if (is_leader_changed && group->leader != 0)
         route_leader_changed(group);
 
     ready_evict_shared(group);

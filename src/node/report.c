@@ -21,11 +21,10 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
     }
 
     if (cluster->rejection != OK) {
+        bool prefers_notice = cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0';
         ret[NODE_READY_CLUSTER].err = cluster->rejection;
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s",
-                 cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0'
-                     ? cluster->notice
-                     : err_sentence(cluster->rejection));
+                 prefers_notice ? cluster->notice : err_sentence(cluster->rejection));
     } else if (cluster->notice[0] != '\0') {
         ret[NODE_READY_CLUSTER].err = ERR_UNREADY;
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s", cluster->notice);

@@ -54,7 +54,7 @@ void stats_free(struct node *node)
 
 /* ---- publishing: loop ------------------------------------------------------------------------ */
 
-static uint8_t progress_of(const struct raft_progress_status *peer)
+static enum node_progress progress_of(const struct raft_progress_status *peer)
 {
     if (!peer->active)
         return NODE_DOWN;
@@ -75,11 +75,15 @@ static uint8_t progress_of(const struct raft_progress_status *peer)
  * be the leader's. */
 static bool is_current(const struct node *node, const struct raft_status *status, node_id id)
 {
+    if (id == status->self)
+        return true;
+
     const struct raft_progress_status *peer = group_find_progress(status, id);
-    if (id == status->self || peer == NULL)
-        return id == status->self;
-    return progress_of(peer) == NODE_REPLICATE && node_peer_is_up(node, id) && !peer->amnesia && !peer->damaged &&
-           status->last.index - peer->match <= node->options.replica_lag_threshold;
+    if (peer == NULL || progress_of(peer) != NODE_REPLICATE || !node_peer_is_up(node, id))
+        return false;
+    if (peer->amnesia || peer->damaged)
+        return false;
+    return status->last.index - peer->match <= node->options.replica_lag_threshold;
 }
 
 /* Returns whether `id` is one of these voters, and the others that are current are no majority without it. */
@@ -368,8 +372,12 @@ void stats_replicas_call(struct group *group, struct node_call *call)
  * down. Call it under view_lock. */
 static node_id leader_of(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
-    const struct peer *peer = view->holds ? NULL : node_find_peer(node, view->leader);
-    return view->holds || (peer != NULL && peer_is_up(node, peer, now_ms)) ? view->leader : 0;
+    if (view->holds)
+        return view->leader;
+
+    const struct peer *peer = node_find_peer(node, view->leader);
+    bool is_up = peer != NULL && peer_is_up(node, peer, now_ms);
+    return is_up ? view->leader : 0;
 }
 
 /* Returns how many voters of the slot are up. Call it under view_lock. */
@@ -405,10 +413,12 @@ static bool is_led(const struct node *node, const struct node_slot *view, uint64
  * replicas are behind. Call it under view_lock. */
 static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
-    if (!is_led(node, view, now_ms) || view->amnesia || view->installing || view->quarantined ||
-        view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node))) {
+    if (!is_led(node, view, now_ms))
         return true;
-    }
+    if (view->amnesia || view->installing || view->quarantined)
+        return true;
+    if (view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node)))
+        return true;
 
     /* A voter is missing if it is down, or if it is this node and has not received its replica yet. */
     for (uint32_t i = 0; i < view->voters_count; i++) {
@@ -418,12 +428,15 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
             return true;
     }
 
+    if (view->role != RAFT_LEADER)
+        return false;
+
+    /* Just after a transfer of leadership, it is normal that a replica has not replied yet. */
     for (uint32_t i = 0; i < view->replicas_count; i++) {
-        bool is_unknown = view->replicas[i].unheard && !is_in_handover(node, view, now_ms);
-        if (view->role == RAFT_LEADER && (view->replicas[i].state == NODE_DOWN || is_unknown ||
-                                          view->replicas[i].lag > TUNED(node, replica_lag_threshold))) {
+        const struct node_replica *replica = &view->replicas[i];
+        bool is_unknown = replica->unheard && !is_in_handover(node, view, now_ms);
+        if (replica->state == NODE_DOWN || is_unknown || replica->lag > TUNED(node, replica_lag_threshold))
             return true;
-        }
     }
     return false;
 }
@@ -613,11 +626,16 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         ret->slots_with_leader += is_led(node, view, now_ms);
         ret->slots_replaying += view->replaying;
         ret->slots_degraded += slot_is_degraded(view, node, now_ms);
-        if (view->read_only && ret->slots_read_only++ == 0)
+
+        if (view->read_only && ret->slots_read_only == 0)
             ret->first_read_only = i;
+        ret->slots_read_only += view->read_only;
         ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
-        if (view->uncopyable && ret->slots_uncopyable++ == 0)
+
+        if (view->uncopyable && ret->slots_uncopyable == 0)
             ret->first_uncopyable = i;
+        ret->slots_uncopyable += view->uncopyable;
+
         for (uint32_t p = 0; p < ret->peers_count; p++)
             ret->peers[p].leaders += leader == ret->peers[p].id;
     }
@@ -642,7 +660,8 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
         ret->nodes[ret->nodes_count] = (struct node_leader_count){.node = peer->id};
-        capacity[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
+        bool may_lead = (peer->up || peer->self) && !peer->draining;
+        capacity[ret->nodes_count++] = may_lead ? UINT32_MAX : 0;
     }
 
     for (uint32_t i = 0; i < slots_count; i++) {
@@ -660,10 +679,9 @@ static void histogram_copy(struct stat_histogram *from, struct node_histogram *r
         ret->buckets[i] = atomic_load_explicit(&from->buckets[i], memory_order_relaxed);
 }
 
-/* Reads a counter that another thread may be increasing. */
-static uint64_t shown(const atomic_uint_fast64_t *figure)
+static uint64_t load_counter(const atomic_uint_fast64_t *counter)
 {
-    return atomic_load_explicit((atomic_uint_fast64_t *)(uintptr_t)figure, memory_order_relaxed);
+    return atomic_load_explicit((atomic_uint_fast64_t *)(uintptr_t)counter, memory_order_relaxed);
 }
 
 static void metrics_store(struct node *node, struct node_metrics *ret)
@@ -719,13 +737,13 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
     *ret = node->driver->views->gauges;
     mutex_unlock(&node->view_lock);
 
-#define X(field, ...) ret->field = shown(&node->stats.field);
+#define X(field, ...) ret->field = load_counter(&node->stats.field);
     NODE_COUNTERS(X)
     NODE_COUNTER_PARTS(X)
 #undef X
     for (int mode = 0; mode < NODE_CATCHUP_MODES; mode++)
         for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
-            ret->catchups[mode][reason] = shown(&node->stats.catchups[mode][reason]);
+            ret->catchups[mode][reason] = load_counter(&node->stats.catchups[mode][reason]);
 #define X(field, ...) histogram_copy(&node->stats.field, &ret->field);
     NODE_HISTOGRAMS(X)
 #undef X

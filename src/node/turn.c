@@ -147,13 +147,14 @@ void node_turn(struct node *node)
         return;
 
     /* Other threads get a new copy of the state at each tick, and at once after a change of leader or readiness. */
-    if (node->driver->ticked_ms != ticked_ms || node->view_due) {
+    bool has_ticked = node->driver->ticked_ms != ticked_ms;
+    if (has_ticked || node->view_due) {
         node->view_due = false;
         stats_publish(node);
     }
 
     reads_turn(node); /* prefetch the rows of the entries that ready_run has added */
-    subscriptions_turn(node, node->driver->ticked_ms != ticked_ms);
+    subscriptions_turn(node, has_ticked);
 
     /* Start the writes and sends that this turn has collected. */
     disk_hand_over(node);
@@ -190,9 +191,11 @@ bool node_is_drained(const struct node *node)
 {
     if (node->is_failed)
         return true;
+    if (!node->was_drained)
+        return false;
 
-    if (!node->was_drained || calls_next_deadline_ms(node) != UINT64_MAX || !list_is_empty(&node->dirty) ||
-        !node_is_idle(node))
+    bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX;
+    if (has_open_calls || !list_is_empty(&node->dirty) || !node_is_idle(node))
         return false;
 
     /* Stay until the transfers of leadership have ended. Otherwise these slots would need an election. */
