@@ -50,6 +50,12 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
     (void)snprintf(ret_text, NET_ADDRESS_TEXT_SIZE, format, host, port);
 }
 
+static bool is_port(const char *text)
+{
+    bool is_number = text[0] != '\0' && strspn(text, "0123456789") == strlen(text);
+    return is_number && strtoul(text, NULL, 10) <= UINT16_MAX;
+}
+
 /* Splits "host:port" or "[host]:port". The results are strings in text_copy. */
 static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host, char **ret_port,
                       struct why *why)
@@ -62,12 +68,8 @@ static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], c
 
     memcpy(text_copy, text, len + 1);
     char *colon = strrchr(text_copy, ':');
-
-    /* The port follows the last colon, and is a number up to 65535. */
-    if (colon == NULL || colon[1] == '\0' || strspn(colon + 1, "0123456789") != strlen(colon + 1) ||
-        strtoul(colon + 1, NULL, 10) > 65535) {
+    if (colon == NULL || !is_port(colon + 1))
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' must be 'host:port'", text);
-    }
     *colon = '\0';
 
     /* An IPv6 address has colons itself, so it needs brackets. */
@@ -154,8 +156,10 @@ static void on_answer(void *arg)
     struct net_lookup *lookup = arg;
     net_on_addresses *on_done = lookup->loop != NULL ? lookup->on_done : NULL;
     if (on_done != NULL) {
-        bool is_found = lookup->err == OK;
-        on_done(is_found ? &lookup->found : NULL, is_found ? NULL : &lookup->why, lookup->arg);
+        if (lookup->err == OK)
+            on_done(&lookup->found, NULL, lookup->arg);
+        else
+            on_done(NULL, &lookup->why, lookup->arg);
         lookup_unref(lookup); /* the reference of the loop */
     }
     lookup_unref(lookup);

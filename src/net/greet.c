@@ -15,6 +15,7 @@
  *   - a higher start counter, if the nonce of the last start that the peer has seen is not among the recent ones
  * For this to work after the peer restarts, on_peer_learn stores these values durably before a connection opens in
  * either direction. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "net/inner.h"
@@ -66,7 +67,8 @@ static struct net_peer *find_named(const struct net *net, const char *name, uint
             continue;
         if (incarnation != 0 && COUNT_OF(peer->incarnation) == incarnation)
             return peer;
-        ret = ret == NULL || !peer->is_leaving ? peer : ret;
+        if (ret == NULL || !peer->is_leaving)
+            ret = peer;
     }
     return ret;
 }
@@ -138,8 +140,8 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
     }
 
     /* Each side must have reached the node that it wanted to reach. */
-    bool is_blank = cluster_identity_is_none(&net->identity),
-         is_peer_blank = cluster_identity_is_none(&hello->identity);
+    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(node, expected->name) != 0) {
         explain_address_conflict(net, node, expected->name, expected->id, hello->peer_address,
                                  is_peer_blank && !is_blank, why);
@@ -193,13 +195,17 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
 /* Returns false if the peer runs on an old copy of its data directory that has been started often enough to pass the
  * check of the start counter. `met` is the last start counter that this node saw; the HELLO's list of recent starts
  * must have the same nonce for that start. Returns true if the list is too short to decide. */
-static bool continues(const struct net_peer *peer, uint64_t met, const struct hello *hello)
+static bool remembers_start(const struct net_peer *peer, uint64_t met, const struct hello *hello)
 {
-    if (!peer->has_nonce || hello->boot <= met || hello->boot - met > hello->starts.len / HELLO_START_BYTES)
+    if (!peer->has_nonce || hello->boot <= met)
+        return true;
+
+    uint64_t starts_since = hello->boot - met;
+    if (starts_since > hello->starts.len / HELLO_START_BYTES)
         return true;
 
     /* The list begins with the start before the current one. */
-    const uint8_t *start = hello->starts.data + (hello->boot - met - 1) * HELLO_START_BYTES;
+    const uint8_t *start = hello->starts.data + (starts_since - 1) * HELLO_START_BYTES;
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
 
@@ -213,8 +219,9 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
 
     /* The top of this file explains the four checks. */
     if (incarnation != 0 && hello->incarnation != incarnation) {
-        (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has a new data directory (%016llx, was %016llx): " START_EMPTY,
-                      node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
+        (void)why_set(why, ERR_NEW_DIRECTORY,
+                      "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " START_EMPTY, node,
+                      hello->incarnation, incarnation);
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_greet_refuse(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
@@ -222,23 +229,25 @@ static enum err check_identity(struct net *net, const struct net_peer *peer, con
 
     if (hello->boot < boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
-                      "node %s is at start %llu, but was at %llu: its data directory is an old copy; " START_EMPTY,
-                      node, (unsigned long long)hello->boot, (unsigned long long)boot);
+                      "node %s is at start %" PRIu64 ", but was at %" PRIu64
+                      ": its data directory is an old copy; " START_EMPTY,
+                      node, hello->boot, boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
 
     if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
-        (void)why_set(
-            why, ERR_OLD_DIRECTORY,
-            "two processes have the name %s and are at start %llu: one data directory is a copy; stop that node", node,
-            (unsigned long long)boot);
+        (void)why_set(why, ERR_OLD_DIRECTORY,
+                      "two processes have the name %s and are at start %" PRIu64
+                      ": one data directory is a copy; stop that node",
+                      node, boot);
         return net_greet_refuse(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
 
-    if (!continues(peer, boot, hello)) {
+    if (!remembers_start(peer, boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
-                      "node %s does not know its own start %llu: its data directory is an old copy; " START_EMPTY, node,
-                      (unsigned long long)boot);
+                      "node %s does not know its own start %" PRIu64
+                      ": its data directory is an old copy; " START_EMPTY,
+                      node, boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
     return OK;
@@ -267,8 +276,8 @@ static enum err remember(struct net *net, const struct net_peer *peer, const str
     enum err err = net->events.on_peer_learn(&identity, &own, net->events.arg);
     if (err == OK)
         return OK;
-    (void)why_set(why, err, "node %llu cannot store the identity of node %llu: %s", (unsigned long long)net->self,
-                  (unsigned long long)peer->id, own.text);
+    (void)why_set(why, err, "node %" PRIu64 " cannot store the identity of node %" PRIu64 ": %s", net->self, peer->id,
+                  own.text);
     return net_greet_refuse(net, NET_REFUSAL_UNSAVED, err);
 }
 
@@ -323,7 +332,9 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
     }
 
     /* The sender must also know this node by the right id, unless it names no receiver. */
-    return hello->to == 0 || hello->to == net->self ? OK : refuse_id(net, net->name, net->self, hello->to, why);
+    if (hello->to != 0 && hello->to != net->self)
+        return refuse_id(net, net->name, net->self, hello->to, why);
+    return OK;
 }
 
 enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
@@ -333,8 +344,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 
     /* A node is blank while it belongs to no cluster. Its ids are provisional, so the sender is then found by its
      * name. */
-    bool is_blank = cluster_identity_is_none(&net->identity),
-         is_peer_blank = cluster_identity_is_none(&hello->identity);
+    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     bool has_ids = !is_blank && !is_peer_blank;
     struct net_peer *peer =
         has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
@@ -349,7 +360,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     /* Report the caller before the remaining checks: a blank node must learn that a cluster exists even if it
      * refuses. */
     bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
-    if ((err == OK || is_relative) && is_call && !is_peer_blank && net->events.on_called != NULL)
+    bool is_reported = is_call && !is_peer_blank && (err == OK || is_relative);
+    if (is_reported && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
 
     if (err == OK)

@@ -43,8 +43,8 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 static void link_destroy(struct net_link *link)
 {
     /* An accepted link counts as pending until its handshake has succeeded. */
-    if (!link->is_ours)
-        link->net->pending_count -= link->peer_was_known ? 0 : 1;
+    if (!link->is_ours && !link->peer_was_known)
+        link->net->pending_count--;
 
     list_remove(&link->item);
     frame_reader_done(&link->reader);
@@ -182,11 +182,10 @@ static void read_more(struct net_link *link)
         return;
     }
 
-    /* A short read means that the socket is empty. The limit keeps this link from starving the others. */
+    /* The limit keeps this link from starving the others. */
     uint8_t part[DIRECT_READ_BYTES];
-    ssize_t len = sizeof(part);
-    for (size_t total = 0; !link->is_closed && len == sizeof(part) && total < NET_READ_BYTES; total += sizeof(part)) {
-        len = read(bufferevent_getfd(link->bev), part, sizeof(part));
+    for (size_t total = 0; !link->is_closed && total < NET_READ_BYTES; total += sizeof(part)) {
+        ssize_t len = read(bufferevent_getfd(link->bev), part, sizeof(part));
         if (len < 0 && errno != EAGAIN && errno != EINTR) {
             close_failed(link, errno);
         } else if (len > 0) { /* 0 is the end of the stream, which libevent will report */
@@ -194,6 +193,9 @@ static void read_more(struct net_link *link)
             frame_reader_feed(&link->reader, bytes_of(part, (size_t)len));
             take_frames(link);
         }
+
+        if (len != sizeof(part)) /* the socket is empty, or has failed */
+            return;
     }
 }
 
@@ -283,7 +285,8 @@ static unsigned long take_tls_error(struct net_link *link)
         return 0;
 
     while ((error = bufferevent_get_openssl_error(link->bev)) != 0)
-        ret = net_tls_is_error(error) ? error : ret;
+        if (net_tls_is_error(error))
+            ret = error;
     return ret;
 }
 

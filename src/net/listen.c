@@ -5,6 +5,7 @@
  * connections cannot keep a peer out. */
 #include <errno.h>
 #include <event2/listener.h>
+#include <inttypes.h>
 #include <string.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -71,8 +72,8 @@ static enum err take_refusal(struct net_link *link, const struct frame *frame, s
     (void)why_set(&theirs, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
     COUNT(link->net->refused_there, 1);
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer that connected refuses this node",
-              "peer=%llu address=%s error=%s detail=%s", (unsigned long long)reply.hello.node, link->remote,
-              err_slug(reply.err), LOG_QUOTED(theirs.text));
+              "peer=%" PRIu64 " address=%s error=%s detail=%s", reply.hello.node, link->remote, err_slug(reply.err),
+              LOG_QUOTED(theirs.text));
     net_link_close(link, NET_CLOSE_REFUSED, &theirs);
     return OK;
 }
@@ -149,10 +150,12 @@ static void close_oldest_pending(struct net *net)
             continue;
 
         bool is_unknown_host = !is_from_peer(link);
-        if (oldest == NULL || is_unknown_host)
+        if (is_unknown_host) {
             oldest = link;
-        if (is_unknown_host)
             break;
+        }
+        if (oldest == NULL)
+            oldest = link;
     }
 
     assert(oldest != NULL);
@@ -192,6 +195,14 @@ static void on_accept_pause_over(void *arg)
     (void)evconnlistener_enable(net->listener);
 }
 
+/* Returns the port of an IPv4 or IPv6 address, in network byte order. */
+static in_port_t port_of(const struct sockaddr_storage *address)
+{
+    if (address->ss_family == AF_INET6)
+        return ((const struct sockaddr_in6 *)address)->sin6_port;
+    return ((const struct sockaddr_in *)address)->sin_port;
+}
+
 /* Sets net->port to the port that the socket is bound to. With port 0 in the address, the system has chosen it. */
 static enum err read_port(struct net *net, int fd, struct why *why)
 {
@@ -199,8 +210,7 @@ static enum err read_port(struct net *net, int fd, struct why *why)
     socklen_t len = sizeof(own);
     if (getsockname(fd, (struct sockaddr *)&own, &len) != 0)
         return why_set(why, ERR_IO, "getsockname: %s", strerror(errno));
-    net->port = ntohs(own.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&own)->sin6_port
-                                                : ((struct sockaddr_in *)&own)->sin_port);
+    net->port = ntohs(port_of(&own));
     return OK;
 }
 
@@ -209,14 +219,16 @@ static int bind_both(const struct net_address *any)
 {
     struct sockaddr_in6 address = {.sin6_family = AF_INET6};
     int off = 0, on = 1;
-    address.sin6_port = any->raw.ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)&any->raw)->sin6_port
-                                                       : ((const struct sockaddr_in *)&any->raw)->sin_port;
+    address.sin6_port = port_of(&any->raw);
 
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && (setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) != 0 ||
-                    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
-                    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
-                    bind(fd, (const struct sockaddr *)&address, sizeof(address)) != 0)) {
+    if (fd < 0)
+        return -1;
+
+    if (setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) != 0 ||
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
+        setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
+        bind(fd, (const struct sockaddr *)&address, sizeof(address)) != 0) {
         close(fd);
         return -1;
     }
@@ -237,11 +249,14 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
     struct event_base *base = net_loop_base(net->loop);
     int fd = text[0] == ':' ? bind_both(&address) : -1;
     errno = 0;
-    net->listener = fd >= 0 ? evconnlistener_new(base, on_accept, net, flags, NET_BACKLOG, fd)
-                            : evconnlistener_new_bind(base, on_accept, net, flags, NET_BACKLOG,
-                                                      (const struct sockaddr *)&address.raw, (int)address.len);
-    if (net->listener == NULL && fd >= 0)
-        close(fd);
+    if (fd >= 0) {
+        net->listener = evconnlistener_new(base, on_accept, net, flags, NET_BACKLOG, fd);
+        if (net->listener == NULL)
+            close(fd);
+    } else {
+        net->listener = evconnlistener_new_bind(base, on_accept, net, flags, NET_BACKLOG,
+                                                (const struct sockaddr *)&address.raw, (int)address.len);
+    }
     if (net->listener == NULL)
         return why_set(why, ERR_IO, "cannot listen on '%s': %s", listen, strerror(errno));
 

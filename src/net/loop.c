@@ -259,8 +259,13 @@ void net_loop_join(struct net_loop *loop)
 
 void net_loop_wake(struct net_loop *loop)
 {
-    /* No write is needed if a turn is requested already, or if the loop is awake. */
-    if (atomic_exchange(&loop->is_wanted, true) || !atomic_exchange(&loop->is_asleep, false))
+    bool was_wanted = atomic_exchange(&loop->is_wanted, true);
+    if (was_wanted)
+        return;
+
+    /* Only the first thread that finds the loop asleep needs the system call. */
+    bool was_asleep = atomic_exchange(&loop->is_asleep, false);
+    if (!was_asleep)
         return;
 
     uint64_t one = 1;

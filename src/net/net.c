@@ -52,8 +52,9 @@ static void check_links(struct net *net)
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
     LIST_EACH (item, &net->links) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        if (!has_reloaded || !net_link_close_revoked(link))
-            net_link_check(link, now_ms, pause_ms);
+        if (has_reloaded && net_link_close_revoked(link))
+            continue;
+        net_link_check(link, now_ms, pause_ms);
     }
 }
 
@@ -66,8 +67,8 @@ static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
     size_t waiting = net_sendq_bytes(&outlet->sendq, NET_URGENT) + net_sendq_bytes(&outlet->sendq, NET_BULK) +
                      net_link_waiting_bytes(outlet->link);
 
-    if (outlet->lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OPEN && waiting == 0 &&
-        now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS) {
+    bool is_idle = waiting == 0 && now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS;
+    if (outlet->lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OPEN && is_idle) {
         net_link_free(outlet->link);
         outlet->link = NULL;
         outlet->state = NET_OUTLET_OFF;
@@ -112,6 +113,11 @@ static void on_check(void *arg)
     net_timer_set(&net->check_timer, NET_CHECK_MS);
 }
 
+static bool is_printable(struct bytes text)
+{
+    return utf8_is_valid(text) && !utf8_has_control(text);
+}
+
 static enum err check_options(const struct net_options *options, struct why *why)
 {
     assert(options->self > 0 && options->self <= WIRE_NODE_ID_MAX);
@@ -121,8 +127,7 @@ static enum err check_options(const struct net_options *options, struct why *why
     assert(options->events.on_peer_up != NULL && options->events.on_peer_down != NULL);
 
     struct bytes cluster_id = bytes_of_string(options->cluster_id);
-    if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES || !utf8_is_valid(cluster_id) ||
-        utf8_has_control(cluster_id)) {
+    if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES || !is_printable(cluster_id)) {
         return why_set(why, ERR_BAD_PARAMETER, "'cluster.id' must have 1 to %d printable bytes",
                        WIRE_CLUSTER_ID_MAX_BYTES);
     }
@@ -130,7 +135,7 @@ static enum err check_options(const struct net_options *options, struct why *why
     const char *const texts[] = {options->peer_address, options->http_address, options->software, options->zone};
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct bytes text = bytes_of_string(texts[i]);
-        if (text.len >= NET_ADDRESS_MAX_BYTES || !utf8_is_valid(text) || utf8_has_control(text)) {
+        if (text.len >= NET_ADDRESS_MAX_BYTES || !is_printable(text)) {
             return why_set(why, ERR_BAD_PARAMETER,
                            "addresses, version and zone must be printable and at most 255 bytes");
         }
@@ -350,8 +355,9 @@ struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
     uint32_t count = 0;
     for (uint32_t i = 0; i < net->peers_count; i++)
         count += net->peers[i]->is_newer;
-    if (count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX ||
-        hello->peer_address.len >= sizeof(member.address) || has_left(net, hello->name))
+    if (count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX)
+        return NULL;
+    if (hello->peer_address.len >= sizeof(member.address) || has_left(net, hello->name))
         return NULL;
 
     memcpy(member.name, hello->name, NAME_SIZE);
@@ -368,9 +374,11 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
+        bool is_member = member != NULL && !member->is_removed && strcmp(member->name, peer->name) == 0;
+
         /* A peer that was not in the member table (is_newer) must repeat its handshake, which was neither stored nor
          * compared with the table. */
-        if (peer->is_newer || member == NULL || member->is_removed || strcmp(member->name, peer->name) != 0)
+        if (peer->is_newer || !is_member)
             drop_peer(net, at - 1);
         else
             net_peer_update(peer, member);
@@ -398,10 +406,10 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* ---- sending -------------------------------------------------------------------------------------- */
 
-/* Returns the outlet on which to send to a peer. `lane` is a hello_lane: main or install. The main link must be
- * open. The install link is connected on demand, and queues frames meanwhile, unless it is waiting to retry after a
- * failure. In all other cases, returns NULL. */
-static struct net_outlet *find_outlet(struct net *net, node_id to, uint8_t lane)
+/* Returns the outlet on which to send to a peer. The main link must be open. The install link is connected on
+ * demand, and queues frames meanwhile, unless it is waiting to retry after a failure. In all other cases, returns
+ * NULL. */
+static struct net_outlet *find_outlet(struct net *net, node_id to, enum hello_lane lane)
 {
     assert(net_loop_is_here(net->loop));
     struct net_peer *peer = net_find_peer(net, to);
@@ -431,8 +439,10 @@ static size_t already_bytes(const struct net_outlet *outlet, enum net_lane lane)
 /* Counts a packet or frame as sent or as dropped. Returns is_added. */
 static bool count_added(struct net_outlet *outlet, bool is_added)
 {
-    COUNT(outlet->peer->sent_packets, is_added ? 1 : 0);
-    COUNT(outlet->peer->dropped, is_added ? 0 : 1);
+    if (is_added)
+        COUNT(outlet->peer->sent_packets, 1);
+    else
+        COUNT(outlet->peer->dropped, 1);
     return is_added;
 }
 
@@ -450,7 +460,7 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
            kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
 
-    uint8_t lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
+    enum hello_lane lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = find_outlet(net, to, lane);
     if (outlet == NULL)
         return false;

@@ -14,6 +14,7 @@
  * A peer is up while the MAIN connections in both directions are open, provided that this node's member table has the
  * peer (see is_newer). peer_refresh may call the owner's callbacks, which may remove the peer, so call it last. */
 #include <event2/buffer.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,12 +35,12 @@ static void peer_refresh(struct net_peer *peer, bool is_gone);
 /* Stores what the peer reported in its HELLO. */
 static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_t version);
 
-static unsigned long long id_of(const struct net_outlet *outlet)
+static node_id id_of(const struct net_outlet *outlet)
 {
     return outlet->peer->id;
 }
 
-static const char *lane_name(uint8_t lane)
+static const char *lane_name(enum hello_lane lane)
 {
     return lane == HELLO_LANE_INSTALL ? "install" : "main";
 }
@@ -75,7 +76,7 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
 
     if (detail != NULL && is_lasting && now_ms >= outlet->next_warning_ms) {
         outlet->next_warning_ms = now_ms + NET_WARN_MS;
-        log_warn("net", "cannot reach a peer, retrying", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
+        log_warn("net", "cannot reach a peer, retrying", "peer=%" PRIu64 " address=%s lane=%s detail=%s", id_of(outlet),
                  LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane), LOG_QUOTED(detail));
     }
 }
@@ -112,8 +113,9 @@ static bool outlet_add_caller(struct net_outlet *outlet)
     struct net_addresses *list = &outlet->addresses;
     struct net_address caller;
 
-    if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX ||
-        !net_address_of_caller(in->remote, peer->address, &caller))
+    if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
+        return false;
+    if (!net_address_of_caller(in->remote, peer->address, &caller))
         return false;
 
     for (unsigned i = 0; i < list->count; i++)
@@ -146,7 +148,7 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
         return;
     } else {
         log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
-                  "peer=%llu detail=%s", id_of(outlet), LOG_QUOTED(why->text));
+                  "peer=%" PRIu64 " detail=%s", id_of(outlet), LOG_QUOTED(why->text));
     }
 
     outlet->addresses = outlet->peer->known;
@@ -192,7 +194,7 @@ static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct 
 {
     struct net_link *link = outlet->link;
     log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a peer that this node connected to",
-              "peer=%llu address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(err),
+              "peer=%" PRIu64 " address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(err),
               LOG_QUOTED(why->text));
 
     outlet->is_refused = true;
@@ -214,8 +216,9 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     struct why why;
     (void)why_set(&why, reply->err, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
     COUNT(link->net->refused_there, 1);
-    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
-              id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
+    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node",
+              "peer=%" PRIu64 " address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(reply->err),
+              LOG_QUOTED(why.text));
 
     /* Give up if the peer itself has refused, or if no address is left. A node with another name may just have
      * inherited the peer's old address. */
@@ -225,9 +228,9 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     /* is_ours: the refusal comes from this node's cluster. Only such a refusal may declare this node removed. A blank
      * node has no cluster identity, so it compares only the name of the cluster. */
     const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
-    bool is_ours =
-        bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id)) &&
-        (cluster_identity_is_same(own, theirs) || (cluster_identity_is_none(own) && !cluster_identity_is_none(theirs)));
+    bool has_same_name = bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id));
+    bool is_only_self_blank = cluster_identity_is_none(own) && !cluster_identity_is_none(theirs);
+    bool is_ours = has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
     net_report_refused(link->net, outlet->peer->id, is_ours, reply->err, why.text);
 
     const struct net_events *events = &link->net->events;
@@ -248,7 +251,7 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
     outlet->next_warning_ms = 0;
     COUNT(peer->connects, 1);
-    log_info("net", "connected to a peer", "peer=%llu address=%s lane=%s", id_of(outlet), outlet->link->remote,
+    log_info("net", "connected to a peer", "peer=%" PRIu64 " address=%s lane=%s", id_of(outlet), outlet->link->remote,
              lane_name(outlet->lane));
 
     /* An install outlet has queued frames while it was connecting. */
@@ -301,12 +304,13 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     struct net_outlet *outlet = link->outlet;
     struct net_peer *peer = outlet->peer;
     outlet->link = NULL;
-    COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
+    if (cause == NET_CLOSE_GARBAGE)
+        COUNT(peer->garbage, 1);
 
     /* An open link has broken. The delay is reset only if the link has lasted, so that a peer that keeps closing it
      * is not flooded. */
     if (outlet->state == NET_OUTLET_OPEN) {
-        log_warn("net", "lost the link to a peer", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
+        log_warn("net", "lost the link to a peer", "peer=%" PRIu64 " address=%s lane=%s detail=%s", id_of(outlet),
                  link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
         if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS)
             outlet->backoff_ms = NET_BACKOFF_MIN_MS;
@@ -367,7 +371,7 @@ static void outlet_restart(struct net_outlet *outlet)
         outlet_start(outlet);
 }
 
-static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, uint8_t lane)
+static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, enum hello_lane lane)
 {
     *outlet = (struct net_outlet){.peer = peer, .lane = lane, .backoff_ms = NET_BACKOFF_MIN_MS};
     size_t bulk_max = lane == HELLO_LANE_MAIN ? peer->net->bulk_max_bytes : NET_INSTALL_MAX_BYTES;
@@ -408,7 +412,7 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member, 
     take_boot(peer, member);
 
     for (int i = 0; i < NET_OUTLETS; i++)
-        outlet_init(&peer->outlets[i], peer, (uint8_t)(i + 1));
+        outlet_init(&peer->outlets[i], peer, (enum hello_lane)(i + 1));
     return peer;
 }
 
@@ -534,7 +538,7 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
     bool is_restarted = COUNT_OF(peer->boot) != hello->boot;
 
     /* A new link replaces the old one, which the peer has given up. */
-    uint8_t lane = hello->lane;
+    enum hello_lane lane = hello->lane;
     struct net_link *before = peer->in[lane - 1];
     peer->in[lane - 1] = NULL;
     net_link_free(before);
@@ -571,7 +575,8 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
 {
     assert(peer->in[link->lane - 1] == link);
     peer->in[link->lane - 1] = NULL;
-    COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
+    if (cause == NET_CLOSE_GARBAGE)
+        COUNT(peer->garbage, 1);
 
     /* The peer closes an idle install link itself, so that is not logged. */
     uint64_t suppressed = 0;
@@ -579,8 +584,9 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
     /* Warn at most once per second; log the other losses at debug level. */
     enum log_level level = log_gate_pass(&peer->lost_gate, 1000, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
-        log_write(level, "net", suppressed, "lost the link from a peer", " peer=%llu address=%s lane=%s detail=%s",
-                  (unsigned long long)peer->id, link->remote, lane_name(link->lane), LOG_QUOTED(why->text));
+        log_write(level, "net", suppressed, "lost the link from a peer",
+                  " peer=%" PRIu64 " address=%s lane=%s detail=%s", peer->id, link->remote, lane_name(link->lane),
+                  LOG_QUOTED(why->text));
     }
 
     peer_refresh(peer, cause == NET_CLOSE_GONE);
@@ -599,8 +605,8 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
     /* A peer may send only its own packets, and only to this node. Check all before the first one is delivered. */
     for (uint32_t i = 0; i < in.packets_count && err == OK; i++) {
         if (in.packets[i].from != peer->id || in.packets[i].to != net->self) {
-            err = why_set(why, ERR_BAD_FORMAT, "a packet from node %llu to %llu",
-                          (unsigned long long)in.packets[i].from, (unsigned long long)in.packets[i].to);
+            err = why_set(why, ERR_BAD_FORMAT, "a packet from node %" PRIu64 " to %" PRIu64, in.packets[i].from,
+                          in.packets[i].to);
         }
     }
 

@@ -84,8 +84,11 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
 
     /* With TLS, the reply counts only if the node has the certificate for the name that it claims. */
     const struct hello *hello = &reply.hello;
-    if (link->session != NULL && (err = net_tls_check(link->net->tls, link->session, hello->name, why)) != OK)
-        return err;
+    if (link->session != NULL) {
+        err = net_tls_check(link->net->tls, link->session, hello->name, why);
+        if (err != OK)
+            return err;
+    }
 
     probe->answer = (struct net_answer){.node = hello->node,
                                         .incarnation = hello->incarnation,

@@ -5,6 +5,7 @@
  * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums. */
 #include "net/tls.h"
 
+#include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -69,7 +70,8 @@ static bool has_name(X509 *certificate, const char *cluster_id, const char *name
 
         const uint8_t *uri = ASN1_STRING_get0_data(one->d.uniformResourceIdentifier);
         size_t uri_len = (size_t)ASN1_STRING_length(one->d.uniformResourceIdentifier);
-        if (uri_len <= len || memcmp(uri, prefix, len) != 0 || !name_is_valid(bytes_of(uri + len, uri_len - len)))
+        bool has_prefix = uri_len > len && memcmp(uri, prefix, len) == 0;
+        if (!has_prefix || !name_is_valid(bytes_of(uri + len, uri_len - len)))
             continue;
 
         (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - len), (const char *)uri + len);
@@ -105,7 +107,9 @@ static int verify_own(SSL_CTX *context)
     ERR_clear_error();
 
     /* A verification that fails without naming a fault must not count as a success. */
-    return !is_good && fault == X509_V_OK ? X509_V_ERR_UNSPECIFIED : fault;
+    if (!is_good && fault == X509_V_OK)
+        return X509_V_ERR_UNSPECIFIED;
+    return fault;
 }
 
 /* Checks this node's certificate. An expired certificate is only logged, because the node can still serve clients. But
@@ -316,7 +320,7 @@ enum err net_tls_reload(struct net_tls *tls, struct why *why)
     mutex_unlock(&tls->lock);
     SSL_CTX_free(before);
 
-    log_info("net", "reloaded the certificate for peers", "expiry=%llu", (unsigned long long)expiry_s);
+    log_info("net", "reloaded the certificate for peers", "expiry=%" PRIu64, expiry_s);
     return OK;
 }
 
