@@ -250,6 +250,12 @@ static bool is_connect_timeout(CURL *curl, CURLcode code)
            curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK && connected_us == 0;
 }
 
+/* Looks up a header of the last reply. */
+static bool find_header(CURL *curl, const char *name, struct curl_header **ret_header)
+{
+    return curl_easy_header(curl, name, 0, CURLH_HEADER, -1, ret_header) == CURLHE_OK;
+}
+
 /* Sends the request to one server, and fills in attempt->reply. Sets *ret_not_sent if the request has certainly not
  * reached the server. */
 static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt,
@@ -265,9 +271,10 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     add_header(&headers, "Expect", "");
     if (request->last_event_id != NULL)
         add_header(&headers, "Last-Event-ID", request->last_event_id);
-    if (request->content_type != NULL || request->method == CLIENT_POST)
-        add_header(&headers, "Content-Type",
-                   request->content_type != NULL ? request->content_type : "application/json");
+    if (request->content_type != NULL)
+        add_header(&headers, "Content-Type", request->content_type);
+    else if (request->method == CLIENT_POST)
+        add_header(&headers, "Content-Type", "application/json");
     if (client->token != NULL) {
         struct buf value = BUF_INIT;
         buf_printf(&value, "Bearer %s", client->token);
@@ -292,11 +299,11 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 
     struct curl_header *next = NULL;
     long status = 0;
-    if (code == CURLE_OK)
+    if (code == CURLE_OK) {
         curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-    if (code == CURLE_OK && (curl_easy_header(curl, "Location", 0, CURLH_HEADER, -1, &next) == CURLHE_OK ||
-                             curl_easy_header(curl, "Lethe-Next-Cursor", 0, CURLH_HEADER, -1, &next) == CURLHE_OK))
-        buf_append_string(&attempt->reply->next, next->value);
+        if (find_header(curl, "Location", &next) || find_header(curl, "Lethe-Next-Cursor", &next))
+            buf_append_string(&attempt->reply->next, next->value);
+    }
     if (!attempt->is_begun)
         attempt->reply->status = (int)status;
     attempt->reply->server = server;
@@ -355,7 +362,7 @@ static enum err try_servers(struct client *client, const struct client_request *
 {
     size_t tries = request->only_one_server ? 1 : client->servers_count;
     size_t first = request->only_one_server ? request->server : client->current;
-    enum err unclear = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
+    enum err err_if_sent = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
     struct why first_why = {.err = ERR_IO};
     assert(first < client->servers_count);
 
@@ -366,9 +373,10 @@ static enum err try_servers(struct client *client, const struct client_request *
         bool not_sent = false;
         CURLcode code = try_gateway(client, client->servers[index], &attempt, &not_sent);
 
-        if ((code == CURLE_OK && reply->status != 503) || reply->is_ended || attempt.is_begun)
+        bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
+        if (is_answered || attempt.is_begun)
             client->current = index;
-        if ((code == CURLE_OK && reply->status != 503) || reply->is_ended)
+        if (is_answered)
             return OK;
         if (attempt.is_begun) /* on_data has received a part of the reply, so only the caller can resume it */
             return fault(client, reply, ERR_TIMEOUT, code, why);
@@ -382,7 +390,7 @@ static enum err try_servers(struct client *client, const struct client_request *
 
         /* Report the first error. But an error after the request was sent matters more than one that says it was
          * not. */
-        fault(client, reply, not_sent ? ERR_IO : unclear, code, &here);
+        fault(client, reply, not_sent ? ERR_IO : err_if_sent, code, &here);
         if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && !not_sent))
             first_why = here;
 
@@ -410,5 +418,7 @@ enum err client_call(struct client *client, const struct client_request *request
     }
 
     client_reply_done(&refusal);
-    return err == OK || is_refused ? OK : why_set(why, err, "%s", own.text);
+    if (err == OK || is_refused)
+        return OK;
+    return why_set(why, err, "%s", own.text);
 }

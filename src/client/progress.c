@@ -5,6 +5,7 @@
 #include "client/table.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -81,7 +82,7 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
     buf_printf(out, "%s%s %s, %s/s", total > 0 ? ", " : "", client_count_text(done, count), progress->unit,
                client_count_text(rate, rate_text));
     if (total > done && rate > 0)
-        buf_printf(out, ", %llu s left", (unsigned long long)((total - done) / rate + 1));
+        buf_printf(out, ", %" PRIu64 " s left", (total - done) / rate + 1);
 }
 
 static void draw(struct client_progress *progress, uint64_t done, const char *state)

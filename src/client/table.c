@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/utf8.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -158,7 +159,7 @@ void client_table_print(const struct client_table *table, struct buf *out)
 const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE])
 {
     char digits[24];
-    int len = snprintf(digits, sizeof(digits), "%llu", (unsigned long long)count);
+    int len = snprintf(digits, sizeof(digits), "%" PRIu64, count);
 
     char *to = ret_text;
     for (int i = 0; i < len; i++) {
@@ -178,7 +179,8 @@ struct client_plural client_plural(uint64_t count, const char *noun)
     const char *ending = count == 1 ? "" : "s";
 
     /* "entry" becomes "entries", but "key" becomes "keys". */
-    if (count != 1 && len >= 2 && noun[len - 1] == 'y' && strchr("aeou", noun[len - 2]) == NULL) {
+    bool has_consonant_y = len >= 2 && noun[len - 1] == 'y' && strchr("aeou", noun[len - 2]) == NULL;
+    if (count != 1 && has_consonant_y) {
         len--;
         ending = "ies";
     }

@@ -4,6 +4,7 @@
 
 #include "text/number.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -17,13 +18,18 @@ static bool take_prefix(const char **text, const char *prefix)
     return true;
 }
 
+/* Unlike isalnum(3), this does not depend on the locale. */
+static bool is_letter_or_digit(int c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+}
+
 /* Returns whether text can be a host name or an IP address, and fits into struct client_server. */
 static bool is_host(const char *text, size_t len, bool is_v6)
 {
     for (size_t i = 0; i < len; i++) {
         char c = text[i];
-        bool is_good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
-                       c == '-' || c == '_' || (is_v6 && (c == ':' || c == '%'));
+        bool is_good = is_letter_or_digit(c) || c == '.' || c == '-' || c == '_' || (is_v6 && (c == ':' || c == '%'));
         if (!is_good)
             return false;
     }
@@ -51,7 +57,10 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
 
     bool has_port = used < len && at[used] == ':';
     uint64_t port = CLIENT_URL_PORT;
-    if (has_port ? !number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) || port == 0 : used != len)
+    bool is_valid = used == len; /* without a port, nothing may follow the host */
+    if (has_port)
+        is_valid = number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) && port != 0;
+    if (!is_valid)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
 
     server.port = (uint16_t)port;
@@ -72,8 +81,7 @@ void client_url_append_encoded(struct buf *buf, struct bytes text)
     static const char hex[] = "0123456789ABCDEF";
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
-        bool is_plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-                        c == '_' || c == '~' || c == '.';
+        bool is_plain = is_letter_or_digit(c) || c == '-' || c == '_' || c == '~' || c == '.';
         if (is_plain) {
             buf_put_u8(buf, c);
         } else {
@@ -93,6 +101,6 @@ void client_url_append_query(struct buf *path, const char *name, const char *val
 void client_url_append_query_u64(struct buf *path, const char *name, uint64_t value)
 {
     char text[32];
-    snprintf(text, sizeof(text), "%llu", (unsigned long long)value);
+    snprintf(text, sizeof(text), "%" PRIu64, value);
     client_url_append_query(path, name, text);
 }
