@@ -45,10 +45,8 @@ void call_encode_request(struct buf *buf, const struct call_request *request)
     assert(request->body.len <= call_max_body_bytes());
     assert(has_valid_origin(request));
 
-    size_t begin = frame_begin(buf, FRAME_REQUEST);
     struct codec codec = codec_writer(buf);
     request_fields(&codec, (struct call_request *)request);
-    frame_end(buf, begin);
 }
 
 enum err call_decode_request(struct bytes body, struct call_request *ret, struct why *why)
@@ -84,10 +82,8 @@ void call_encode_response(struct buf *buf, const struct call_response *response)
     if (cut.text.len > WIRE_WHY_MAX_BYTES)
         cut.text.len = WIRE_WHY_MAX_BYTES;
 
-    size_t begin = frame_begin(buf, FRAME_RESPONSE);
     struct codec codec = codec_writer(buf);
     response_fields(&codec, &cut);
-    frame_end(buf, begin);
 }
 
 enum err call_decode_response(struct bytes body, struct call_response *ret, struct why *why)

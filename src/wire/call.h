@@ -39,8 +39,8 @@ struct call_response {
     struct bytes result; /* borrowed */
 };
 
-/* These functions append a REQUEST or RESPONSE frame to buf. They assert that the fields are within their limits,
- * except response->text, which they truncate. */
+/* These functions append the body of a REQUEST or RESPONSE frame to buf. They assert that the fields are within their
+ * limits, except response->text, which they truncate. */
 void call_encode_request(struct buf *buf, const struct call_request *request);
 void call_encode_response(struct buf *buf, const struct call_response *response);
 /* Returns the maximum size of a request's body or a response's result. */

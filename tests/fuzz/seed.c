@@ -141,6 +141,7 @@ static void put_call(struct rng *rng, struct arena *arena, uint32_t number, stru
 {
     struct call_request request;
     struct call_response response;
+    size_t begin = frame_begin(frame, number % 2 == 0 ? FRAME_REQUEST : FRAME_RESPONSE);
     if (number % 2 == 0) {
         gen_request(rng, arena, &request);
         call_encode_request(frame, &request);
@@ -148,6 +149,7 @@ static void put_call(struct rng *rng, struct arena *arena, uint32_t number, stru
         gen_response(rng, arena, &response);
         call_encode_response(frame, &response);
     }
+    frame_end(frame, begin);
 }
 
 static void make_call(struct rng *rng, struct arena *arena, uint32_t number, struct buf *buf)

@@ -188,33 +188,29 @@ bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_pa
            net_send_packet(real->net, to, lane == NODE_LANE_URGENT ? NET_URGENT : NET_BULK, packet);
 }
 
-/* Sends an encoded frame and frees the buffer. Strips the frame header, because src/net adds its own. */
-static bool links_send_whole(struct real *real, node_id to, uint8_t kind, struct buf *frame)
-{
-    struct bytes body = bytes_of(frame->data + FRAME_HEADER_BYTES, frame->len - FRAME_HEADER_BYTES);
-    bool did_send = net_send_frame(real->net, to, kind, body);
-    buf_done(frame);
-    return did_send;
-}
+/* The usual size of a call's other fields. Reserving it saves moving a large body when the buffer grows. */
+enum { CALL_HEAD_BYTES = 128 };
 
 bool links_send_request(void *arg, node_id to, const struct call_request *request)
 {
-    struct real *real = arg;
-    if (real->net == NULL || !net_can_send(real->net, to))
-        return false;
-    struct buf frame = BUF_INIT;
-    call_encode_request(&frame, request);
-    return links_send_whole(real, to, FRAME_REQUEST, &frame);
+    struct buf body = BUF_INIT;
+    buf_reserve(&body, CALL_HEAD_BYTES + request->body.len);
+    call_encode_request(&body, request);
+
+    bool did_send = links_send_frame(arg, to, FRAME_REQUEST, buf_bytes(&body));
+    buf_done(&body);
+    return did_send;
 }
 
 bool links_send_response(void *arg, node_id to, const struct call_response *response)
 {
-    struct real *real = arg;
-    if (real->net == NULL || !net_can_send(real->net, to))
-        return false;
-    struct buf frame = BUF_INIT;
-    call_encode_response(&frame, response);
-    return links_send_whole(real, to, FRAME_RESPONSE, &frame);
+    struct buf body = BUF_INIT;
+    buf_reserve(&body, CALL_HEAD_BYTES + response->result.len);
+    call_encode_response(&body, response);
+
+    bool did_send = links_send_frame(arg, to, FRAME_RESPONSE, buf_bytes(&body));
+    buf_done(&body);
+    return did_send;
 }
 
 bool links_send_frame(void *arg, node_id to, uint8_t kind, struct bytes body)

@@ -286,7 +286,9 @@ static bool face_send_request(void *arg, node_id to, const struct call_request *
     if (machine->world->is_clogged[machine->id][to] || !is_open(machine, to))
         return false; /* a cut link is soon noticed */
     struct parcel *parcel = new_parcel(machine, to, PARCEL_REQUEST);
+    size_t begin = frame_begin(&parcel->frame, FRAME_REQUEST);
     call_encode_request(&parcel->frame, request);
+    frame_end(&parcel->frame, begin);
     post(machine->world, parcel);
     return true;
 }
@@ -297,7 +299,9 @@ static bool face_send_response(void *arg, node_id to, const struct call_response
     if (machine->world->is_clogged[machine->id][to] || !is_open(machine, to))
         return false;
     struct parcel *parcel = new_parcel(machine, to, PARCEL_RESPONSE);
+    size_t begin = frame_begin(&parcel->frame, FRAME_RESPONSE);
     call_encode_response(&parcel->frame, response);
+    frame_end(&parcel->frame, begin);
     post(machine->world, parcel);
     return true;
 }

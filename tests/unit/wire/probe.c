@@ -142,7 +142,7 @@ bool probe_request(struct bytes body)
     if (call_decode_request(body, &request, NULL) != OK)
         return false;
     call_encode_request(&buf, &request);
-    demand(call_decode_request(body_of(&buf), &again, NULL) == OK);
+    demand(call_decode_request(buf_bytes(&buf), &again, NULL) == OK);
     demand(same_request(&request, &again));
     buf_done(&buf);
     return true;
@@ -155,7 +155,7 @@ bool probe_response(struct bytes body)
     if (call_decode_response(body, &response, NULL) != OK)
         return false;
     call_encode_response(&buf, &response);
-    demand(call_decode_response(body_of(&buf), &again, NULL) == OK);
+    demand(call_decode_response(buf_bytes(&buf), &again, NULL) == OK);
     demand(same_response(&response, &again));
     buf_done(&buf);
     return true;

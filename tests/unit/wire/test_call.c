@@ -4,15 +4,9 @@
 #include "tests/unit/wire/probe.h"
 #include "tests/unit/wire/values.h"
 #include "unit.h"
-#include "wire/frame.h"
 #include "wire/limits.h"
 
 #include "base/alloc.h"
-
-static struct bytes body_of(const struct buf *buf)
-{
-    return bytes_of(buf->data + FRAME_HEADER_BYTES, buf->len - FRAME_HEADER_BYTES);
-}
 
 START_TEST(round_trip_requests)
 {
@@ -25,10 +19,10 @@ START_TEST(round_trip_requests)
         gen_request(&rng, &arena, &request);
         buf_clear(&buf);
         call_encode_request(&buf, &request);
-        ck_assert_int_eq(call_decode_request(body_of(&buf), &again, NULL), OK);
+        ck_assert_int_eq(call_decode_request(buf_bytes(&buf), &again, NULL), OK);
         ck_assert(same_request(&request, &again));
         if (i < 100)
-            damage_all(body_of(&buf), probe_request);
+            damage_all(buf_bytes(&buf), probe_request);
         arena_clear(&arena);
     }
     buf_done(&buf);
@@ -47,10 +41,10 @@ START_TEST(round_trip_responses)
         gen_response(&rng, &arena, &response);
         buf_clear(&buf);
         call_encode_response(&buf, &response);
-        ck_assert_int_eq(call_decode_response(body_of(&buf), &again, NULL), OK);
+        ck_assert_int_eq(call_decode_response(buf_bytes(&buf), &again, NULL), OK);
         ck_assert(same_response(&response, &again));
         if (i < 100)
-            damage_all(body_of(&buf), probe_response);
+            damage_all(buf_bytes(&buf), probe_response);
         arena_clear(&arena);
     }
     buf_done(&buf);
@@ -70,13 +64,13 @@ START_TEST(truncated_calls_are_refused)
         buf_clear(&buf);
         gen_request(&rng, &arena, &request);
         call_encode_request(&buf, &request);
-        for (size_t len = 0; len < body_of(&buf).len; len++)
-            ck_assert(!probe_request(bytes_of(body_of(&buf).data, len)));
+        for (size_t len = 0; len < buf.len; len++)
+            ck_assert(!probe_request(bytes_of(buf.data, len)));
         buf_clear(&buf);
         gen_response(&rng, &arena, &response);
         call_encode_response(&buf, &response);
-        for (size_t len = 0; len < body_of(&buf).len; len++)
-            ck_assert(!probe_response(bytes_of(body_of(&buf).data, len)));
+        for (size_t len = 0; len < buf.len; len++)
+            ck_assert(!probe_response(bytes_of(buf.data, len)));
     }
     buf_done(&buf);
     arena_done(&arena);
@@ -118,7 +112,7 @@ START_TEST(long_texts_are_cut)
     memset(text, 'x', sizeof(text));
     response.text = bytes_of(text, sizeof(text));
     call_encode_response(&buf, &response);
-    ck_assert_int_eq(call_decode_response(body_of(&buf), &again, NULL), OK);
+    ck_assert_int_eq(call_decode_response(buf_bytes(&buf), &again, NULL), OK);
     ck_assert_uint_eq(again.text.len, WIRE_WHY_MAX_BYTES);
     buf_done(&buf);
 }

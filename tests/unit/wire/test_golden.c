@@ -238,7 +238,10 @@ static void write_request(struct buf *buf)
     request.deadline_ms = 2500;
     request.body = bytes_of_string("body");
     request.request_id = bytes_of_string("r-1");
+
+    size_t begin = frame_begin(buf, FRAME_REQUEST);
     call_encode_request(buf, &request);
+    frame_end(buf, begin);
 }
 
 static void write_response(struct buf *buf)
@@ -246,7 +249,10 @@ static void write_response(struct buf *buf)
     struct call_response response = {.id = 0x0102030405060708, .err = ERR_NOT_LEADER};
     response.leader = 3;
     response.text = bytes_of_string("node 3 leads");
+
+    size_t begin = frame_begin(buf, FRAME_RESPONSE);
     call_encode_response(buf, &response);
+    frame_end(buf, begin);
 }
 
 /* ---- handshake, installs and others ---------------------------------------------------------- */
