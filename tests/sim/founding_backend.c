@@ -10,7 +10,7 @@
  *   I105 a node that has a living, established successor of its cluster as a member serves nothing
  *   I106 only a restored node that no client has written to exits, and no node stops unless a relative has been used
  *
- *     cluster nodes=3 on=founding [slots=2] [seed=7]
+ *     cluster nodes=3 on=founding [slots=2] [seed=7] [replicas=3]
  *     start N [alone=1]   crash N [lose=unsynced]   wipe N   restore N [from=backup]   cut 1,2|3   heal   run MS [delay=ms] [loss=%]
  *     send N [count=]     read N                    clear N   (an operator clears its alarm cluster_replaced)
  *     expect empty|member|serves|refuses|replaced|unclearable|old_nodes|missing_nodes N      expect copies N up=COUNT
@@ -838,7 +838,7 @@ static void *make(const struct words *words, struct buf *transcript)
     world_options_init(&options, (uint32_t)nodes, words_number(words, "seed", 1));
     options.has_handshakes = options.has_probes = true;
     options.node.slot_count = (uint32_t)slots;
-    options.node.replica_count = RAFT_MEMBERS_MAX;
+    options.node.replica_count = (uint32_t)words_number(words, "replicas", RAFT_MEMBERS_MAX);
     founding->world = world_new(&options);
     founding->world->observer = &observer;
     founding->world->transcript = transcript;

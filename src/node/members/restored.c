@@ -95,7 +95,7 @@ struct cluster_standing node_standing(const struct node *node)
  * cluster can have the majority of some slots. */
 static bool serves_with_majority(const struct node *node)
 {
-    uint32_t up = 1;
+    uint32_t up = 0; /* the peers include this node */
     for (uint32_t i = 0; i < node->peers_count; i++)
         up += node_peer_is_up(node, node->peers[i].member.id);
     if (node_rejection(node) != OK || up <= table_count_live(&node->membership->table) / 2)
