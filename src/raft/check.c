@@ -68,6 +68,8 @@ static void check_roles(const struct raft *raft)
         assert(raft->verified == raft->log.last);
     }
 
+    if (raft->leaving)
+        assert(raft->transfer_to != 0);
     if (raft->suspect)
         assert(raft->amnesia);
 }

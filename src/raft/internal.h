@@ -240,7 +240,8 @@ void transfer_advance(struct raft *raft);
 /* Repeats TAKE_OVER, and gives the transfer up after an election timeout. Starts a transfer if this node leads only
  * as a last resort. */
 void transfer_tick(struct raft *raft);
-void transfer_end(struct raft *raft);
+/* Gives up the transfer, so that this node accepts proposals again. Does nothing if this node is leaving. */
+void transfer_cancel(struct raft *raft);
 void transfer_leave(struct raft *raft);                  /* transfers to any suitable voter, then steps down */
 void transfer_leave_to(struct raft *raft, node_id heir); /* transfers to heir, then steps down */
 bool transfer_may_lead(const struct progress *p);

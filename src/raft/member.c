@@ -269,7 +269,7 @@ void member_rebuild_peers(struct raft *raft)
 
     /* A node that has lost its vote cannot take over the leadership. */
     if (raft->transfer_to != 0 && !member_is_voter(config, raft->transfer_to))
-        transfer_end(raft);
+        transfer_cancel(raft);
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------ */

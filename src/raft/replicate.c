@@ -317,8 +317,8 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
 void raft_unreachable(struct raft *raft, node_id peer)
 {
     struct progress *p = member_peer(raft, peer);
-    if (raft->transfer_to == peer && !raft->leaving) /* otherwise proposals stay blocked until the transfer times out */
-        transfer_end(raft);
+    if (raft->transfer_to == peer) /* otherwise proposals stay blocked until the transfer times out */
+        transfer_cancel(raft);
 
     if (p == NULL || p->state != RAFT_REPLICATE)
         return;

@@ -4,8 +4,12 @@
  * it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead. */
 #include "raft/internal.h"
 
-void transfer_end(struct raft *raft)
+void transfer_cancel(struct raft *raft)
 {
+    /* The timeout of the transfer is what makes a leaving leader step down, so that transfer must continue. */
+    if (raft->leaving)
+        return;
+
     raft->transfer_to = 0;
     raft->take_over_sent = false;
     raft->transfer_elapsed = 0;
@@ -69,9 +73,10 @@ void transfer_tick(struct raft *raft)
     }
 
     if (++raft->transfer_elapsed >= raft->options.election_ticks) {
-        transfer_end(raft);
         if (raft->leaving)
             state_become_follower(raft, raft->term, 0);
+        else
+            transfer_cancel(raft);
         return;
     }
 

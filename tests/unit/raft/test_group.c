@@ -380,6 +380,27 @@ START_TEST(a_leader_that_is_replaced_steps_down)
 }
 END_TEST
 
+START_TEST(a_leaving_leader_steps_down_if_its_heir_is_removed)
+{
+    struct group group;
+    group_init(&group, 4, 3);
+    ck_assert_uint_eq(group_elect(&group, 1), 1);
+
+    /* Node 2 is still a voter of the joint configuration when it becomes the target. */
+    group.cut[2] = true;
+    ck_assert_int_eq(change(&group, 1, "134", ""), OK);
+    ck_assert_int_eq(raft_transfer(group.nodes[1].raft, 2), OK);
+    raft_may_lead(group.nodes[1].raft, RAFT_LEAD_NO, 100);
+    group_settle(&group);
+    assert_config(&group, 1, "134", "");
+
+    group_tick(&group, 100);
+    ck_assert_int_eq(raft_role(group.nodes[1].raft), RAFT_FOLLOWER);
+    ck_assert_uint_ge(group_leader(&group), 3);
+    group_done(&group);
+}
+END_TEST
+
 START_TEST(a_single_voter_changes_the_configuration)
 {
     struct group group;
@@ -614,8 +635,9 @@ Suite *suite_group(void)
                       backlog_of_a_leader, a_leader_that_was_cut_off_returns, forgotten_leader_is_replaced_soon,
                       pinned_timeouts, reads_on_leader_and_follower, transfer, a_leader_that_may_not_lead_transfers,
                       the_last_choice_campaigns_after_the_others, simple_changes, a_joint_configuration_ends_once,
-                      a_leader_that_is_replaced_steps_down, a_single_voter_changes_the_configuration,
-                      an_install_catches_up_a_follower, full_install_of_a_quarantined_node,
-                      the_leader_detects_a_peer_that_lost_entries, a_removed_leader_can_still_win_an_election,
-                      a_follower_gets_many_applied_entries, restarts, speed);
+                      a_leader_that_is_replaced_steps_down, a_leaving_leader_steps_down_if_its_heir_is_removed,
+                      a_single_voter_changes_the_configuration, an_install_catches_up_a_follower,
+                      full_install_of_a_quarantined_node, the_leader_detects_a_peer_that_lost_entries,
+                      a_removed_leader_can_still_win_an_election, a_follower_gets_many_applied_entries, restarts,
+                      speed);
 }
