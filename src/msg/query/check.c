@@ -331,17 +331,27 @@ static enum err check_ttl(struct row_check *check, struct channel channel, uint6
     return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "index of ttls", why);
 }
 
-static bool pass_ttl(void *check, const struct row_ttl *row)
+/* The state of check_ttls. A visitor can only stop the visit, so it leaves its error here. */
+struct ttl_scan {
+    struct row_check *check;
+    enum err err;
+    struct why *why;
+};
+
+static bool pass_ttl(void *arg, const struct row_ttl *row)
 {
+    struct ttl_scan *scan = arg;
     (void)row;
-    return count_bytes(check, 0, NULL) == OK;
+    scan->err = count_bytes(scan->check, 0, scan->why);
+    return scan->err == OK;
 }
 
 /* Reads the whole ttl index, to also find damage in the rows of messages that are already deleted. */
 static enum err check_ttls(struct row_check *check, struct why *why)
 {
-    enum err err = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, check);
-    return err == OK ? OK : fault(check, err, "index of ttls", why);
+    struct ttl_scan scan = {.check = check, .why = why};
+    enum err done = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, &scan);
+    return first_error(check, scan.err, done, "index of ttls", why);
 }
 
 /* Checks all messages of the slot, channel by channel, and adds them to the digest. */

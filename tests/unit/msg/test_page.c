@@ -224,6 +224,28 @@ START_TEST(a_check_can_be_paced_and_ended)
 }
 END_TEST
 
+START_TEST(a_check_can_be_ended_in_the_index_of_ttls)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    struct message_body message = message_of("x", NULL);
+    message.expire_s = 3600;
+    for (int i = 0; i < 3000; i++)
+        ck_assert_ok(rig_append(&rig, "room", message).err);
+    rig_flush(&rig);
+
+    uint32_t slot = rig_slot(channel_of("room"));
+    struct msg_check check;
+    struct pace pace = {.calls_max = 1000};
+    ck_assert_ok(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, why));
+
+    /* The index is read last, and it is long enough for the last call to come from there. */
+    pace = (struct pace){.calls_max = pace.calls};
+    ck_assert_int_eq(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, NULL), ERR_INTERRUPTED);
+    rig_close(&rig);
+}
+END_TEST
+
 START_TEST(flipped_bits_are_found)
 {
     for (int family = STORE_MESSAGES; family <= STORE_DEDUP; family++) {
@@ -319,6 +341,6 @@ Suite *suite_page(void)
     return UNIT_SUITE("page", 60, an_unknown_channel_reads_as_empty, a_page_ends_at_its_bytes_with_one_message_at_least,
                       a_page_ends_at_its_deleted_ranges, times_choose_the_window, checks_find_planted_damage,
                       a_hole_without_a_deleted_range_is_never_shown, a_check_can_be_paced_and_ended,
-                      flipped_bits_are_found, a_page_ends_at_a_damaged_last_message,
-                      a_failed_read_or_write_is_an_error);
+                      a_check_can_be_ended_in_the_index_of_ttls, flipped_bits_are_found,
+                      a_page_ends_at_a_damaged_last_message, a_failed_read_or_write_is_an_error);
 }
