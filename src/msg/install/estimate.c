@@ -100,8 +100,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 static enum err add_channels(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
-    struct install_cursor after;
-    after.id_len = 0;
+    struct install_cursor after = {0};
 
     /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
     uint32_t seen;
