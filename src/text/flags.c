@@ -60,6 +60,8 @@ static enum err set_time(const struct flag *flag, const char *text, struct why *
     if (flag->max != 0 && (ms < flag->min || ms > flag->max))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %" PRIu64 " ms to %" PRIu64 " ms", flag->name,
                        flag->min, flag->max);
+    if (ms < flag->min)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be at least %" PRIu64 " ms", flag->name, flag->min);
 
     *(uint64_t *)flag->target = ms;
     return OK;

@@ -104,8 +104,8 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
         !read_digits(text, 11, 2, &hour) || !read_digits(text, 14, 2, &minute) || !read_digits(text, 17, 2, &second))
         return false;
 
-    uint8_t between = text.data[10] | 0x20; /* in lower case */
-    if (between != 't' && between != ' ')
+    uint8_t between = text.data[10];
+    if (between != 'T' && between != 't' && between != ' ')
         return false;
     if (text.data[4] != '-' || text.data[7] != '-' || text.data[13] != ':' || text.data[16] != ':')
         return false;

@@ -76,6 +76,11 @@ START_TEST(refuses_bad_times)
         ck_assert_msg(!times_parse(bytes_of_string(bad[i]), NOW, &ms), "accepted '%s'", bad[i]);
         ck_assert_uint_eq(ms, 1);
     }
+
+    static const char with_nul[] = "2026-01-01\0"
+                                   "00:00:00Z";
+    uint64_t ms;
+    ck_assert(!times_parse(bytes_of(with_nul, sizeof(with_nul) - 1), NOW, &ms));
 }
 END_TEST
 
