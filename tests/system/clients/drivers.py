@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A client in each place where programs run, and a proxy that spoils its requests. Tests use the names of Python."""
+import concurrent.futures
 import contextlib
 import http.server
 import json
@@ -133,6 +134,20 @@ class BrowserDriver(Driver):
 
     def exchange(self, line):
         return self.browser.run("return drive(arguments[0])", line)
+
+
+def for_each(test, nodes, drivers):
+    """The clients use different channels, so they run at the same time."""
+
+    def run_with(call):
+        try:
+            test(nodes, call)
+        except Exception as fault:
+            fault.add_note(f"with the client '{call.name}'")
+            raise
+
+    with concurrent.futures.ThreadPoolExecutor(len(drivers)) as pool:
+        list(pool.map(run_with, drivers))
 
 
 class Handler(http.server.BaseHTTPRequestHandler):

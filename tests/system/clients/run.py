@@ -4,7 +4,6 @@
 The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`.
 PLACES selects where the clients run, as in PLACES=fork,node. FULL=1 adds the packages, the types of Python, the place
 `plain`, whose code the others run too, and more forks, kills and pauses."""
-import concurrent.futures
 import contextlib
 import os
 import shutil
@@ -13,8 +12,8 @@ import sys
 from tests.lib import Runner, Skip, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
-from . import contract, packages, suite
-from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver
+from . import contract, leaders, packages, suite
+from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
 TYPESCRIPT_PLACES = ["node", "chromium"]
@@ -29,20 +28,6 @@ def python_hosts(nodes):
 def typescript_hosts(nodes):
     module = os.path.join(COMPILED, "index.js")
     run(["node", os.path.join(HERE, "hosts.mjs"), module, nodes.node(1).address, free_port()], 240)
-
-
-def for_each(test, nodes, drivers):
-    """The clients use different channels, so they run at the same time."""
-
-    def run_with(call):
-        try:
-            test(nodes, call)
-        except Exception as fault:
-            fault.add_note(f"with the client '{call.name}'")
-            raise
-
-    with concurrent.futures.ThreadPoolExecutor(len(drivers)) as pool:
-        list(pool.map(run_with, drivers))
 
 
 def find_places(runner):
@@ -99,13 +84,13 @@ def tests_of(nodes, drivers):
 
 
 def main(words):
-    runner = Runner()
+    runner = Runner(words)
     places = find_places(runner)
     if not places:
         return runner.finish()
     page_port = free_port()
-    flags = [f"--cluster-slot-count={suite.SLOTS}", f"--http-cors-origins=http://127.0.0.1:{page_port}"]
-    with TemporaryCluster(*flags) as nodes, contextlib.ExitStack() as stack:
+    origins = f"--http-cors-origins=http://127.0.0.1:{page_port}"
+    with TemporaryCluster(f"--cluster-slot-count={suite.SLOTS}", origins) as nodes, contextlib.ExitStack() as stack:
         drivers = []
         for name in places:
             drivers.append(BrowserDriver(stack, page_port) if name == "chromium" else ProcessDriver(stack, name))
@@ -114,6 +99,9 @@ def main(words):
         for name, (test, *arguments) in tests_of(nodes, drivers).items():
             if not words or any(word in name for word in words):
                 runner.run(name, test, *arguments)
+
+        nodes.close()
+        runner.run_all(tests_in(vars(leaders), "leaders: "), lambda: leaders.cluster(drivers, origins))
     return runner.finish()
 
 

@@ -23,7 +23,7 @@ from typing import Any, Protocol
 import httpx
 
 from .errors import require
-from .waiting import BlockingWaiter, Stop, Waiter, finish
+from .waiting import BlockingWaiter, Pending, Stop, Waiter, finish
 
 MAX_IDLE = 16  # connections to each node
 
@@ -166,6 +166,15 @@ class Pool:
 
     async def run(self, exchange: Exchange, stop: Stop | None) -> None:
         """Raises the errors of httpx, or Stopped."""
+        pending = await self.start(exchange)
+        try:
+            await self.waiter.wait(stop, pending)
+        finally:
+            exchange.abort()  # does nothing if the exchange has ended
+        pending.result()
+
+    async def start(self, exchange: Exchange) -> Pending:
+        """Begins the exchange, and does not wait for it."""
         idle = self.own_idle()
         if idle.closer is None:
             idle.closer = self.close_with_loop(idle)
@@ -173,11 +182,7 @@ class Pool:
         task = asyncio.create_task(self.perform(exchange, idle))
         self.tasks.add(task)
         task.add_done_callback(self.forget)
-        try:
-            await self.waiter.wait(stop, task)
-        finally:
-            exchange.abort()  # does nothing if the exchange has ended
-        task.result()
+        return task
 
     def forget(self, task: asyncio.Task[None]) -> None:
         self.tasks.discard(task)
@@ -238,7 +243,10 @@ class BlockingPool(Pool):
     async def run(self, exchange: Exchange, stop: Stop | None) -> None:
         if stop is None:
             await self.perform(exchange, self.own_idle())
-            return
+        else:
+            await super().run(exchange, stop)
+
+    async def start(self, exchange: Exchange) -> Pending:
         done: concurrent.futures.Future[None] = concurrent.futures.Future()
 
         def work() -> None:
@@ -248,12 +256,11 @@ class BlockingPool(Pool):
             except BaseException as error:
                 done.set_exception(error)
 
-        threading.Thread(target=contextvars.copy_context().run, args=(work,), name="lethe", daemon=True).start()
         try:
-            await self.waiter.wait(stop, done)
-        finally:
-            exchange.abort()
-        done.result()
+            threading.Thread(target=contextvars.copy_context().run, args=(work,), name="lethe", daemon=True).start()
+        except RuntimeError:  # no thread can start, as in an `atexit` function
+            work()
+        return done
 
     async def transfer(self, exchange: Exchange, http: HttpClient) -> bool:
         with http.stream(**exchange.request, extensions={"trace": exchange.trace}) as response:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends requests to the nodes of a cluster, and repeats them at the next node after a failure."""
 import dataclasses
+import functools
 import logging
 import math
 import random
@@ -13,12 +14,14 @@ import httpx
 
 from .connections import Exchange, HttpClient, Pool
 from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
+from .leaders import TICK, Leaders, Watch
 from .parameters import given, seconds
 from .payloads import Json, from_json, to_json
-from .waiting import Stop
+from .waiting import Pending, Stop
 
 MAX_WAIT = 20  # seconds for which a node is asked to hold one request
 SCAN_TIME = 60  # seconds for which a node may be silent while it reads many channels
+PROBE_TIME = 2  # seconds for which a node may be silent when it is asked for its id
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
 MAYBE_APPLIED = (408, 500, 502, 504)
@@ -125,13 +128,20 @@ class Attempts:
             return OutcomeUnknown(problem, self.write.retry_key)
         return error_of(problem)
 
+    def may_follow_hint(self) -> bool:
+        """A retry does not, nor does a write that could not be repeated if the hint led to a dead node."""
+        return self.end is None and (self.write is None or self.write.is_repeatable)
+
+    def note(self, failure: Failed) -> None:
+        if self.write:
+            self.is_unknown |= failure.is_unknown or (self.write.is_partial and failure.problem["status"] >= 500)
+
     async def failed(self, failure: Failed) -> None:
         """Pauses before the next attempt, or raises the error of the call."""
         transport = self.transport
         server = transport.servers[self.node]
-        self.node = transport.node = (self.node + 1) % len(transport.servers)
-        if self.write:
-            self.is_unknown |= failure.is_unknown or (self.write.is_partial and failure.problem["status"] >= 500)
+        self.node = transport.node = transport.leaders.after(self.node)
+        self.note(failure)
         self.end = self.end or time.monotonic() + transport.retry_for
         pause = max(failure.retry_after, self.pause * chance.uniform(0.5, 1))
         self.pause = min(2 * self.pause, MAX_PAUSE)
@@ -179,7 +189,8 @@ class Transport:
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.timeout = seconds("timeout", timeout, 0.001)
         self.retry_for = seconds("retry_for", retry_for)
-        self.node = chance.randrange(len(self.servers))  # where the next call begins
+        self.node = chance.randrange(len(self.servers))  # the home node: where a call begins without a hint
+        self.leaders = Leaders(len(self.servers))
         self.pool = pool_class(tls_context(self.servers, verify), http_client)
         self.waiter = self.pool.waiter
         self.stop = Stop()  # of each tail, watch and waiting sync
@@ -197,18 +208,66 @@ class Transport:
 
     async def call(self, request: Request, attempts: Attempts) -> Reply:
         content = None if request.body is None else to_json(request.body).encode()
+        node = await self.first_node(request, attempts)
         while True:
+            begun = time.monotonic()
             try:
-                return await self.attempt(request, content, attempts)
+                return await self.attempt(node, request, content, attempts)
             except Failed as failure:
-                await attempts.failed(failure)
+                self.leaders.failed(node, failure.problem["code"], time.monotonic() - begun)
+                if node == attempts.node:
+                    await attempts.failed(failure)
+                else:  # a hint must not use up the time for retries, or move the home node
+                    attempts.note(failure)
+                    logger.info("retrying after %s at the leader %s", failure.problem["code"], self.servers[node])
+            node = attempts.node
 
-    async def attempt(self, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
-        server = self.servers[attempts.node]
+    async def first_node(self, request: Request, attempts: Attempts) -> int:
+        """A request that may wait stays at the home node, because a Watch would check its leader all the time."""
+        if request.wait > 0 or request.silence > 0 or not attempts.may_follow_hint():
+            return attempts.node
+        node, unknown = self.leaders.route(request.path, attempts.node)
+        await self.probe(unknown)
+        return node
+
+    async def probe(self, nodes: list[int]) -> None:
+        """Asks the nodes for their ids, without the token. No call waits for the replies."""
+
+        def learn(node: int, exchange: Exchange, pending: Pending) -> None:
+            if not pending.cancelled() and not pending.exception():  # a failure shows as the lack of a reply
+                self.leaders.learn(node, "/livez", exchange.response.headers)
+
+        for node in nodes:
+            server = self.servers[node]
+            arguments = {"method": "GET", "url": server + "/livez", "timeout": PROBE_TIME, "follow_redirects": False}
+            exchange = Exchange(server, arguments, None)
+            (await self.pool.start(exchange)).add_done_callback(functools.partial(learn, node, exchange))
+
+    async def run_watched(self, node: int, exchange: Exchange, stop: Stop | None) -> None:
+        """Runs an exchange with a leader, and gives it up if that is gone. The home node then finds the next one."""
+        watch = Watch(self.leaders, node)
+        pending = await self.pool.start(exchange)
+        try:
+            await self.waiter.wait(stop, pending, TICK)
+            while not pending.done():
+                nodes = watch.tick()
+                if watch.is_gone:
+                    raise Failed(problem_of("no_reply", f"{exchange.server}: the node is silent"), is_unknown=True)
+                await self.probe(nodes)
+                await self.waiter.wait(stop, pending, TICK)
+        finally:
+            exchange.abort()
+        pending.result()
+
+    async def attempt(self, node: int, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
+        server = self.servers[node]
         lines = Lines(request.is_last_line) if request.is_last_line else None
         exchange = Exchange(server, self.arguments_of(request, server, content), lines)
         try:
-            await self.pool.run(exchange, attempts.stop)
+            if node == attempts.node:
+                await self.pool.run(exchange, attempts.stop)
+            else:
+                await self.run_watched(node, exchange, attempts.stop)
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
             raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
         except (httpx.RequestError, ssl.SSLError) as error:
@@ -216,6 +275,7 @@ class Transport:
             raise Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent) from None
         response, body = exchange.response, bytes(exchange.body)
         logger.debug("%s at %s: status %d", request.method, server, response.status_code)
+        self.leaders.learn(node, request.path, response.headers)
         if not response.is_success:
             raise failure_of(response, body, attempts)
         if lines is None:

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends requests to the nodes of a cluster, and repeats them at the next node after a failure.
 import { LetheError, OutcomeUnknown, Unavailable, demand, errorOf, problemOf } from "./errors.js";
+import { Leaders, TICK, Watch } from "./leaders.js";
 import type { ClientOptions } from "./options.js";
 import { type Members, milliseconds, only } from "./parameters.js";
 import { type Json, fromJson, hasLoneSurrogate, toJson } from "./payloads.js";
@@ -15,6 +16,8 @@ export const MAYBE_APPLIED = [408, 500, 502, 504];
 const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
+/** How long a node may be silent when it is asked for its id. */
+const PROBE_TIME = 2000;
 const FIRST_PAUSE = 50;
 const MAX_PAUSE = 2000;
 
@@ -189,13 +192,24 @@ export class Attempts {
     return this.isUnknown && !isFinal ? this.unknown(error.problem) : error;
   }
 
+  /** A retry does not, nor does a write that could not be repeated if the hint led to a dead node. */
+  mayFollowHint(): boolean {
+    return this.end === undefined && !this.write?.isUnrepeatable;
+  }
+
+  /** Throws if the caller has aborted the attempt, which is no failure of the node. */
+  note(failure: Failed): void {
+    const { write } = this;
+    if (write) this.isUnknown ||= failure.isUnknown || (!!write.isPartial && failure.problem.status >= 500);
+    this.checkSignal();
+  }
+
   /** Pauses before the next attempt, or throws the error of the call. */
   async failed(failure: Failed): Promise<void> {
     const { net, write } = this;
-    if (write) this.isUnknown ||= failure.isUnknown || (!!write.isPartial && failure.problem.status >= 500);
-    this.checkSignal();
+    this.note(failure);
     const server = net.servers[this.node];
-    this.node = (this.node + 1) % net.servers.length;
+    this.node = net.leaders.after(this.node);
     net.node = this.node;
     this.end ??= now() + net.retryFor;
     const pause = Math.max(failure.retryAfter, (this.pause * (1 + Math.random())) / 2);
@@ -216,7 +230,8 @@ export class Transport {
   readonly servers: string[];
   readonly retryFor: number;
   readonly logger: ClientOptions["logger"];
-  /** Where the next call begins. */
+  readonly leaders: Leaders;
+  /** The home node: where a call begins without a hint. */
   node: number;
   private readonly timeout: number;
   private readonly token?: string;
@@ -233,6 +248,7 @@ export class Transport {
     this.ownFetch = options.fetch;
     this.logger = options.logger;
     this.node = Math.floor(Math.random() * this.servers.length);
+    this.leaders = new Leaders(this.servers.length);
   }
 
   async read(call: Call): Promise<Json> {
@@ -245,20 +261,62 @@ export class Transport {
 
   async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
     const body = call.body === undefined ? undefined : toJson(call.body);
-    while (true) {
+    for (let node = this.firstNode(call, attempts); ; node = attempts.node) {
       attempts.checkSignal();
+      const begun = now();
+      const isHinted = node !== attempts.node;
       try {
-        return await this.attempt(attempts.node, call, body);
+        return await this.attempt(node, call, body, isHinted);
       } catch (failure) {
         if (failure instanceof LetheError) throw attempts.refused(failure);
         if (!(failure instanceof Failed)) throw failure;
-        await attempts.failed(failure);
+        attempts.note(failure);
+        this.leaders.failed(node, failure.problem.code, now() - begun);
+
+        // A hint must not use up the time for retries, or move the home node.
+        if (!isHinted) await attempts.failed(failure);
+        else this.logger?.info(`lethe: retrying after ${failure.problem.code} at the leader ${this.servers[node]}`);
       }
     }
   }
 
+  /** A request that may wait stays at the home node, because a Watch would check its leader all the time. */
+  private firstNode(call: Call, attempts: Attempts): number {
+    if (call.wait || call.silence || !attempts.mayFollowHint()) return attempts.node;
+    const [node, unknown] = this.leaders.route(call.path, attempts.node);
+    for (const other of unknown) void this.probe(other);
+    return node;
+  }
+
+  /** Asks the node for its id, without the token. No call waits for the reply. */
+  private async probe(node: number): Promise<void> {
+    const control = new AbortController();
+    const timer = setTimeout(() => control.abort(), PROBE_TIME);
+    const init: RequestInit = { method: "GET", headers: {}, signal: control.signal, redirect: "manual" };
+    const send = this.ownFetch ?? fetch;
+    try {
+      const response = await send(this.servers[node] + "/livez", { ...init, ...cacheOption() });
+      this.leaders.learn(node, "/livez", response.headers);
+      await response.text(); // frees the connection
+    } catch {
+      // A failure shows as the lack of a reply.
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Aborts an attempt at a leader if that is gone. The home node then finds the next one. Returns the timer. */
+  private watch(node: number, control: AbortController): ReturnType<typeof setInterval> {
+    const watch = new Watch(this.leaders, node);
+    return setInterval(() => {
+      const nodes = watch.tick();
+      if (watch.isGone) control.abort();
+      else for (const other of nodes) void this.probe(other);
+    }, TICK);
+  }
+
   /** Sends the request once. Throws Failed, or a LetheError for a refusal. */
-  async attempt(node: number, call: Call, body: string | undefined): Promise<Reply> {
+  async attempt(node: number, call: Call, body: string | undefined, isHinted = false): Promise<Reply> {
     const url = this.servers[node] + targetOf(call);
     const control = new AbortController();
     const init: RequestInit = {
@@ -276,10 +334,13 @@ export class Transport {
     };
     const withdraw = onAbort(call.signal, () => control.abort());
     const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
+    const watching = isHinted ? this.watch(node, control) : undefined;
     let isRead = false;
     try {
       restartTimer();
-      const reply = await readReply(call, await send(url, init), restartTimer);
+      const response = await send(url, init);
+      this.leaders.learn(node, call.path, response.headers);
+      const reply = await readReply(call, response, restartTimer);
       isRead = !call.isLastLine;
       return reply;
     } catch (error: any) {
@@ -288,6 +349,7 @@ export class Transport {
       throw new Failed(problemOf("no_reply", `${this.servers[node]}: ${cause}`), !NOT_SENT.includes(cause));
     } finally {
       clearTimeout(timer);
+      clearInterval(watching);
       withdraw();
       if (!isRead) control.abort();
     }
