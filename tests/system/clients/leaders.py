@@ -19,6 +19,7 @@ from .suite import payloads
 SLOTS = 4
 PREFIX = "9/o"  # of the clients' token; it covers the channel that driver.py reads meanwhile
 ROUTES = ["send", "read", "delete", "send_batch"]  # one for each slot, so that the metrics tell the slots apart
+PROBE = "/readyz?exclude=replicas,draining"
 LONG = 2 * PATIENCE  # a timeout that no call may wait for
 
 
@@ -155,13 +156,13 @@ class Fronts:
         """Makes a call, and returns the nodes that its attempts came to."""
         before = len(self.seen)
         call(*arguments, **options)
-        return [node for node, path, _ in self.seen[before:] if path != "/livez"]
+        return [node for node, path, _ in self.seen[before:] if path != PROBE]
 
     def wait_direct(self, call, room, node):
         wait_until(lambda: self.visits(call, "channel", room) == [node], PATIENCE, f"a call goes to node {node}")
 
     def probes(self):
-        return [node for node, path, _ in self.seen if path == "/livez"]
+        return [node for node, path, _ in self.seen if path == PROBE]
 
 
 def behind_fronts(test):
@@ -205,7 +206,7 @@ def test_hostile_hints(nodes, call, fronts, room):
 
     fronts.spoil = lambda _node, _path, forward: forward()
     fronts.wait_direct(call, room, 2)
-    equal([one for one in fronts.seen if one[0] == 3 or one[1:] == ("/livez", True)], [])
+    equal([one for one in fronts.seen if one[0] == 3 or one[1:] == (PROBE, True)], [])
 
 
 @behind_fronts
@@ -243,8 +244,8 @@ def test_a_leader_without_an_address_and_an_address_that_hangs(nodes, call, fron
 
 @behind_fronts
 def test_a_slow_leader_is_not_given_up(nodes, call, fronts, room):
-    def delay(_node, path, forward):
-        if path != "/livez":  # for more checks than a silent node gets
+    def delay(node, path, forward):
+        if node == 2 and path != PROBE:  # for more checks than a silent node gets
             wait_until(lambda: fronts.probes().count(2) >= checks + 7, PATIENCE, "the leader is checked")
         return forward()
 
@@ -253,6 +254,28 @@ def test_a_slow_leader_is_not_given_up(nodes, call, fronts, room):
     checks = fronts.probes().count(2)
     fronts.spoil = delay
     equal(fronts.visits(call, "send", room, "a", from_uid="ann"), [2])
+
+
+@behind_fronts
+def test_a_leader_that_is_cut_off_is_given_up(nodes, call, fronts, room):
+    """Such a node holds a request until its time is up, and is not ready."""
+
+    def cut_off(node, path, forward):
+        if node != 2:
+            return forward()
+        if path == PROBE:
+            return 503, b"", {"Lethe-Node": 2}
+        has_waited.append(not end.wait(PATIENCE))
+        return None
+
+    connect(nodes, call, fronts.addresses)
+    fronts.wait_direct(call, room, 2)
+    end, has_waited = threading.Event(), []
+    fronts.spoil = cut_off
+    try:
+        equal((fronts.visits(call, "send", room, "a", from_uid="ann"), has_waited), ([2, 1], []))
+    finally:
+        end.set()
 
 
 @behind_fronts
@@ -276,7 +299,7 @@ def test_a_leader_that_refuses(nodes, call, fronts, room):
 @behind_fronts
 def test_a_retry_passes_over_a_silent_leader(nodes, call, fronts, room):
     def spoil(node, path, forward):
-        if node == 1 and path != "/livez":
+        if node == 1 and path != PROBE:
             return refusal(503, "no_leader")(forward)
         return None if node == 2 else forward()
 

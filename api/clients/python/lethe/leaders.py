@@ -51,9 +51,9 @@ class Leaders:
         self.addresses = [Address() for _ in range(count)]
         self.slots: list[str | None] = [None]  # the id of each slot's leader
 
-    def learn(self, node: int, path: str, headers: Mapping[str, str]) -> None:
-        """Takes the headers of any reply."""
-        if len(self.addresses) == 1 or not (node_id := digits_in(headers, "Lethe-Node")):
+    def learn(self, node: int, path: str, status: int, headers: Mapping[str, str]) -> None:
+        """Takes any reply. A failure is no sign that the node works."""
+        if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
             return
         address = self.addresses[node]
         address.id = node_id
@@ -118,8 +118,8 @@ class Leaders:
 class Watch:
     """Tells a leader that is gone from one that is slow, while an attempt waits for it.
 
-    A slow node still answers a check. The silence of a node counts only while others reply, because otherwise the
-    cause may be the client's own network.
+    A slow node still passes a check; one that is frozen, or cut off from the others, does not. That counts only while
+    other nodes reply, because otherwise the cause may be the client's own network.
     """
 
     def __init__(self, leaders: Leaders, node: int) -> None:

@@ -21,7 +21,8 @@ from .waiting import Pending, Stop
 
 MAX_WAIT = 20  # seconds for which a node is asked to hold one request
 SCAN_TIME = 60  # seconds for which a node may be silent while it reads many channels
-PROBE_TIME = 2  # seconds for which a node may be silent when it is asked for its id
+PROBE = "/readyz?exclude=replicas,draining"  # fails at a node that is cut off, but not during an election
+PROBE_TIME = 2  # seconds for which a node may be silent in a probe
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
 MAYBE_APPLIED = (408, 500, 502, 504)
@@ -231,15 +232,15 @@ class Transport:
         return node
 
     async def probe(self, nodes: list[int]) -> None:
-        """Asks the nodes for their ids, without the token. No call waits for the replies."""
+        """Asks the nodes who they are and whether they work, without the token. No call waits for the replies."""
 
         def learn(node: int, exchange: Exchange, pending: Pending) -> None:
             if not pending.cancelled() and not pending.exception():  # a failure shows as the lack of a reply
-                self.leaders.learn(node, "/livez", exchange.response.headers)
+                self.leaders.learn(node, PROBE, exchange.response.status_code, exchange.response.headers)
 
         for node in nodes:
             server = self.servers[node]
-            arguments = {"method": "GET", "url": server + "/livez", "timeout": PROBE_TIME, "follow_redirects": False}
+            arguments = {"method": "GET", "url": server + PROBE, "timeout": PROBE_TIME, "follow_redirects": False}
             exchange = Exchange(server, arguments, None)
             (await self.pool.start(exchange)).add_done_callback(functools.partial(learn, node, exchange))
 
@@ -252,7 +253,7 @@ class Transport:
             while not pending.done():
                 nodes = watch.tick()
                 if watch.is_gone:
-                    raise Failed(problem_of("no_reply", f"{exchange.server}: the node is silent"), is_unknown=True)
+                    raise Failed(problem_of("no_reply", f"{exchange.server}: the leader is gone"), is_unknown=True)
                 await self.probe(nodes)
                 await self.waiter.wait(stop, pending, TICK)
         finally:
@@ -275,7 +276,7 @@ class Transport:
             raise Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent) from None
         response, body = exchange.response, bytes(exchange.body)
         logger.debug("%s at %s: status %d", request.method, server, response.status_code)
-        self.leaders.learn(node, request.path, response.headers)
+        self.leaders.learn(node, request.path, response.status_code, response.headers)
         if not response.is_success:
             raise failure_of(response, body, attempts)
         if lines is None:

@@ -60,9 +60,9 @@ export class Leaders {
     this.addresses = Array.from({ length: count }, () => new Address());
   }
 
-  /** Takes the headers of any reply. */
-  learn(node: number, path: string, headers: Headers): void {
-    const id = this.addresses.length > 1 && digitsIn(headers, "Lethe-Node");
+  /** Takes any reply. A failure is no sign that the node works. */
+  learn(node: number, path: string, { status, headers }: Response): void {
+    const id = this.addresses.length > 1 && status < 500 && digitsIn(headers, "Lethe-Node");
     if (!id) return;
     const address = this.addresses[node];
     address.id = id;
@@ -128,8 +128,8 @@ export class Leaders {
 /**
  * Tells a leader that is gone from one that is slow, while an attempt waits for it.
  *
- * A slow node still answers a check. The silence of a node counts only while others reply, because otherwise the cause
- * may be the client's own network.
+ * A slow node still passes a check; one that is frozen, or cut off from the others, does not. That counts only while
+ * other nodes reply, because otherwise the cause may be the client's own network.
  */
 export class Watch {
   /** Of each node, at the last tick. */

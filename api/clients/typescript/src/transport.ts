@@ -16,7 +16,9 @@ export const MAYBE_APPLIED = [408, 500, 502, 504];
 const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
-/** How long a node may be silent when it is asked for its id. */
+/** Fails at a node that is cut off, but not during an election. */
+const PROBE = "/readyz?exclude=replicas,draining";
+/** How long a node may be silent in a probe. */
 const PROBE_TIME = 2000;
 const FIRST_PAUSE = 50;
 const MAX_PAUSE = 2000;
@@ -288,15 +290,15 @@ export class Transport {
     return node;
   }
 
-  /** Asks the node for its id, without the token. No call waits for the reply. */
+  /** Asks the node who it is and whether it works, without the token. No call waits for the reply. */
   private async probe(node: number): Promise<void> {
     const control = new AbortController();
     const timer = setTimeout(() => control.abort(), PROBE_TIME);
     const init: RequestInit = { method: "GET", headers: {}, signal: control.signal, redirect: "manual" };
     const send = this.ownFetch ?? fetch;
     try {
-      const response = await send(this.servers[node] + "/livez", { ...init, ...cacheOption() });
-      this.leaders.learn(node, "/livez", response.headers);
+      const response = await send(this.servers[node] + PROBE, { ...init, ...cacheOption() });
+      this.leaders.learn(node, PROBE, response);
       await response.text(); // frees the connection
     } catch {
       // A failure shows as the lack of a reply.
@@ -339,7 +341,7 @@ export class Transport {
     try {
       restartTimer();
       const response = await send(url, init);
-      this.leaders.learn(node, call.path, response.headers);
+      this.leaders.learn(node, call.path, response);
       const reply = await readReply(call, response, restartTimer);
       isRead = !call.isLastLine;
       return reply;
