@@ -10,6 +10,7 @@ import multiprocessing
 import os
 import pickle
 import random
+import socket
 import sys
 import threading
 import time
@@ -72,6 +73,28 @@ def test_cancels_leave_no_socket():
     before = open_files()
     asyncio.run(main())
     assert open_files() <= before
+
+
+def test_a_client_that_is_garbage_disturbs_no_other_socket():
+    """A new socket can get the descriptor of one that the garbage collector has closed."""
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        await lethe.AsyncClient(SERVER).channel("9/garbage")
+        await asyncio.sleep(0.01)  # the task of the exchange ends
+        gc.collect()
+
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            is_readable = asyncio.Event()
+            loop.add_reader(ours, is_readable.set)
+            await asyncio.sleep(0.05)  # the client's connection is closed
+            theirs.send(b"a")
+            await asyncio.wait_for(is_readable.wait(), PATIENCE)
+            loop.remove_reader(ours)
+
+    gc.collect()
+    asyncio.run(main())
 
 
 def test_a_cancel_ends_a_long_poll_in_uvloop():

@@ -17,6 +17,7 @@ import os
 import socket
 import ssl
 import threading
+import weakref
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol
 
@@ -100,6 +101,10 @@ class Idle:
         self.by_server: dict[str, collections.deque[Connection]] = collections.defaultdict(collections.deque)
         self.is_closed = False
         self.closer: AsyncGenerator[None, None] | None = None
+
+        # The sockets must not be garbage together with `closer`. The collector would close them first, and `closer`
+        # would then make the event loop forget the new sockets that have got their descriptors.
+        weakref.finalize(self, id, self.by_server)
 
     def take(self, server: str) -> Connection | None:
         try:
