@@ -8,7 +8,8 @@ info:
   summary: A clustered message store in which deleted messages never come back.
   description: >-
     HEAD is supported wherever GET is. OPTIONS returns the allowed methods in `Allow`, and answers preflight
-    requests of origins in `http.cors_origins`. Unknown and repeated query parameters, unknown JSON members and
+    requests of origins in `http.cors_origins`. With a channel in its path, it also returns `Lethe-Leader`.
+    Unknown and repeated query parameters, unknown JSON members and
     duplicate JSON keys are errors (400); routes of the chat server WuKongIM ignore unknown members, but its delete
     route does not. An empty part of a path, parameter or text member is an error too, unless its schema has
     `minLength: 0`. A flag in a query is true, false, 1 or 0. A flag without `=` is true. A duration needs a unit

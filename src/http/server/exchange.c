@@ -93,8 +93,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
 }
 
 /* Remembers which leader the finished calls have found for the channel in the path. The reply names it, so that the
- * client can send its next request there. A request that is refused before any call, as without access, learns
- * nothing. */
+ * client can send its next request there. */
 static void note_leader(struct request *req)
 {
     for (uint32_t i = 0; req->has_channel_in_path && i < req->calls_count; i++)
@@ -121,8 +120,14 @@ static enum MHD_Result run(struct exchange *ex, request_handler *handler)
     return MHD_YES;
 }
 
+/* Replies to OPTIONS. For a channel, the reply names the leader that this node knows, without asking another node. So
+ * a client that waits for a silent leader can find out at once whether it has been replaced. */
 static void options_run(struct request *req)
 {
+    struct node_slot slot;
+    if (req->has_channel_in_path && node_get_slot_without_counts(http_node(req->http), req->slot, &slot))
+        req->leader = slot.leader;
+
     reply_send(req, 204, MEDIA_NONE);
 }
 

@@ -106,12 +106,14 @@ static enum err read_channel_type(struct request *req, struct bytes value, struc
 static enum err read_channel_id(struct request *req, struct bytes value, struct why *why)
 {
     req->channel.id = value;
-    req->has_channel_in_path = true;
     req->slot = 0;
     enum err err = channel_check(req->channel, why);
-    if (err == OK)
-        req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
-    return err;
+    if (err != OK)
+        return err;
+
+    req->has_channel_in_path = true;
+    req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
+    return OK;
 }
 
 static enum err read_message_seq(struct request *req, struct bytes value, struct why *why)
@@ -242,6 +244,10 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     ex->allow = routes_allow(found, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
+
+    /* OPTIONS needs only the channel, to name its leader. It succeeds even if the path is invalid, so that a browser
+     * sends the actual request and shows the error of that. */
+    (void)read_placeholders(req, found, NULL);
     return OK;
 }
 

@@ -42,12 +42,15 @@ def test_a_reply_for_a_channel_names_its_leader(daemon):
         client.ask("DELETE", f"{channel}/messages/1", expect=200),
         client.ask("GET", f"{channel}/messages/1", expect=410),
         client.ask("DELETE", channel, expect=200),
+        client.ask("OPTIONS", channel, expect=204),
     ):
         equal(reply.headers.get("lethe-leader"), reply.headers["lethe-node"], reply)
         equal(reply.headers.get("lethe-slot-count"), str(slot_count), reply)
 
     for target in ("/v1/channels", "/v1/deletes?channel_type=2&channel_id=hinted", "/v1/slots/0"):
         check("lethe-leader" not in client.ask("GET", target, expect=200).headers, target)
+    for target in ("/v1/channels/2/%00", "/v1/channels/x/hinted", "/v1/slots/9999"):
+        check("lethe-leader" not in client.ask("OPTIONS", target, expect=204).headers, target)
 
 
 def test_methods(daemon):
