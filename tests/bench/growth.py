@@ -2,11 +2,11 @@
 """bench-growth: measures how performance depends on the number of messages, nodes, slots, channels and clients, and
 on the payload size. Writes tables and plots.
 
-    python3 -m tests.bench.growth [--only messages,nodes,slots,channels,clients,payload] [--quick] [--seconds N]
+    python3 -m tests.bench.growth [--only nodes,messages,slots,channels,clients,payload] [--quick] [--seconds N]
                                   [--rounds N] [--output FILE]
 
+nodes     a chat on 3, 5 and 9 nodes: sends and pages for a CPU second of the busiest node, with and without hints
 messages  a chat of up to 50,000,000 on one node: CPU time, bytes and memory; from these, sizes up to 10,000,000,000
-nodes     a chat of 500,000 messages on 3, 4, 6 and 9 nodes: what is copied, and CPU time of sends
 slots     1, 16, 64, 256: writes of 64 clients; CPU time of an idle node
 channels  1,000, 100,000, 1,000,000: writes of 64 clients, and pages of 100 messages
 clients   1 to 1,024: writes
@@ -23,6 +23,7 @@ import json
 import math
 import os
 import random
+import signal
 import statistics
 import sys
 import time
@@ -31,9 +32,11 @@ import types
 from tests import lib
 from tests.lib import members
 
-from .nodes import Nodes, add_cost, latency, machine
+from .nodes import Nodes, add_cost, latency, machine, sentences
 
 MEMORY_MIB = 512  # storage.memory_bytes in the parts with a chat
+CLIENTS_FOR_EACH_NODE = 128
+ROOMS = ("--channels", 1024, "--uniform")  # of the part `nodes`
 
 
 def human(number):
@@ -135,31 +138,49 @@ def add_nodes(cluster, count):
     cluster.wait_spread()
 
 
+def busiest_cost_us(run, cluster, *flags):
+    """The CPU time of the busiest node for one request of a chat, while all nodes have more than they can do."""
+
+    def sample():
+        return cluster.cpu_s(), sum(cluster.metric(node, "http_requests_total") for node in cluster.nodes)
+
+    # Each node gets a thread of the generator. A single one would be slower than the nodes, and leave them idle.
+    count = len(cluster.nodes)
+    words = [lib.LETHE_BENCH, "chat", "-t", cluster.servers(), "-c", CLIENTS_FOR_EACH_NODE * count, "--threads", count]
+    words += ["--sentences", sentences().name, "-d", "1h", "--timeout", "60s", "-q", *ROOMS, *flags]
+
+    # Begin to count when the connections are open, and the clients know the leaders.
+    settle(cluster)
+    with lib.background([str(word) for word in words]) as process:
+        time.sleep(1 + run.seconds / 4)
+        cpu_before, requests_before = sample()
+        time.sleep(run.seconds)
+        cpu_after, requests_after = sample()
+        process.send_signal(signal.SIGINT)
+        lib.equal(process.wait(120), 0, "the exit code of lethe-bench")
+
+    busiest_s = max(after - before for after, before in zip(cpu_after, cpu_before))
+    return 1e6 * busiest_s / (requests_after - requests_before)
+
+
 def nodes(run):
-    stored, sends = (50000, 1000) if run.quick else (500000, 10000)
+    """Yields the cost of each kind of request, and how many more of them the cluster can serve than three nodes whose
+    clients ask any node."""
+    stored = 50000 if run.quick else 500000
     with Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB") as cluster:
-
-        def total(name):
-            return sum(cluster.metric(node, name) for node in cluster.nodes)
-
-        cluster.chat("-c", 4, "-b", 1000, "-n", stored // 1000)
-        for count in (3, 4, 6, 9):
-            settle(cluster)
-            cpu_before, copied_before = sum(cluster.cpu_s()), total("peer_received_bytes_total")
+        cluster.chat(*ROOMS, "-c", 4, "-b", 1000, "-n", stored // 1000)
+        base_us = {}
+        for count in (3, 5, 9):
             add_nodes(cluster, count)
-            cluster.settle_tables()
-            row = {
-                "replicas": max(node["slots_after"] for node in members.placement(cluster.node(1))["nodes"]),
-                "copied_mib": (total("peer_received_bytes_total") - copied_before) / 2**20,
-                "move_s": sum(cluster.cpu_s()) - cpu_before,
-            }
-            for name, batch, requests in (("batch", 1000, sends // 200), ("single", 1, sends)):
-                before = cluster.cpu_s()
-                cluster.chat("--stored", stored, "-c", 64 if batch == 1 else 4, "-b", batch, "-n", requests)
-                cluster.settle_tables()
-                stored += batch * requests
-                used = [1e6 * (now - then) / batch / requests for now, then in zip(cluster.cpu_s(), before)]
-                row.update({f"{name}_all_us": sum(used), f"{name}_most_us": max(used)})
+            row = {}
+            for target, hints in (("any", ["--no-hints"]), ("leader", [])):
+                # Sends go to new rooms, so that each page has the same messages at each size.
+                sends = ["--prefix", f"{target}-{count}-"]
+                pages = ["--prefix", "room-", "--stored", stored, "--mix", "recent=100"]
+                for kind, flags in (("send", sends), ("page", pages)):
+                    cost_us = busiest_cost_us(run, cluster, *hints, *flags)
+                    row[f"{kind}_{target}_us"] = cost_us
+                    row[f"{kind}_{target}"] = base_us.setdefault(kind, cost_us) / cost_us
             yield count, row
 
 
@@ -178,14 +199,8 @@ def payload(run):
 
 
 PARTS = {  # function, title, name of x, key and name of y
+    "nodes": (nodes, "What do more nodes give?", "nodes", None, "capacity, relative to three nodes"),
     "messages": (messages, "Messages: a chat on one node", "messages", "cpu_us", "CPU time for a message, us"),
-    "nodes": (
-        nodes,
-        "Nodes: a chat on a growing cluster",
-        "nodes",
-        "single_most_us",
-        "CPU time of the busiest node for a send, us",
-    ),
     "slots": (slots, "Slots: writes of 64 clients in 256 channels", "slots", "per_s", "writes per second"),
     "channels": (
         channels,
@@ -204,12 +219,6 @@ NOTES = {  # of the parts that count costs
         " clients then read pages of up to 50 messages. Peak\nmemory is that of the process since the row above. All"
         " tables fit into the cache of the operating system.\n[performance.md](performance.md#a-chat) shows what the"
         " time, the memory and the bytes are used for."
-    ),
-    "nodes": (
-        "Three nodes store 500,000 messages, and others join. Each row has the cost of the change from the row above,"
-        " and then the CPU time\nfor one message, in batches of 1,000 and in single sends of 64 clients. Clients ask"
-        " any node, so with more nodes more requests are\nforwarded. The same clients also give each node fewer writes"
-        " that can share a sync."
     ),
 }
 NAMES = {
@@ -232,22 +241,27 @@ NAMES = {
     "log_mib": "logs, MiB",
     "cache_mib": "block cache, MiB",
     "peak_mib": "peak memory, MiB",
-    "replicas": "replicas on a node, at most",
-    "copied_mib": "sent between nodes, MiB",
-    "move_s": "CPU s of the change",
-    "batch_all_us": "in a batch: all nodes, us",
-    "batch_most_us": "busiest node, us",
-    "single_all_us": "single send: all nodes, us",
-    "single_most_us": "busiest node, us",
+    "send_leader": "sends to the leader",
+    "page_leader": "pages from the leader",
+    "send_any": "sends to any node",
+    "page_any": "pages from any node",
+    "send_leader_us": "send to the leader, us",
+    "page_leader_us": "page from the leader, us",
+    "send_any_us": "send to any node, us",
+    "page_any_us": "page from any node, us",
 }
+CAPACITIES = ("send_leader", "page_leader", "send_any", "page_any")
+LINE_STYLES = (("#1769aa", "none"), ("#c2571a", "none"), ("#1769aa", "6 4"), ("#c2571a", "6 4"))  # colour, dashes
 
 
-def plot(path, rows, title, x_name, y_key, y_name):
-    """An SVG line chart with a logarithmic x axis, readable on light and dark pages."""
+def plot(path, rows, title, x_name, y_keys, y_name):
+    """An SVG chart with a line for each of y_keys, and a logarithmic x axis. It is readable on light and dark pages."""
     wide, high, left, below = 640, 300, 80, 50
-    values = [(x, row[y_key]) for x, row in rows]
-    least, most = math.log10(values[0][0]), math.log10(values[-1][0])
-    top = max(y for _, y in values) * 1.1 or 1
+    least, most = math.log10(rows[0][0]), math.log10(rows[-1][0])
+    top = max(row[key] for _, row in rows for key in y_keys) * 1.1 or 1
+    digits = 0 if top >= 10 else 1
+    if digits:
+        top = 0.4 * math.ceil(top / 0.4)  # so that the labels of the four steps are exact
     at_x = lambda x: left + (wide - left - 30) * (math.log10(x) - least) / (most - least or 1)  # noqa: E731
     at_y = lambda y: high - below - (high - below - 40) * y / top  # noqa: E731
     out = [
@@ -262,17 +276,20 @@ def plot(path, rows, title, x_name, y_key, y_name):
     for part in range(5):
         y = top * part / 4
         out.append(f'<line x1="{left}" x2="{wide - 30}" y1="{at_y(y):.1f}" y2="{at_y(y):.1f}" stroke="#ddd"/>')
-        out.append(f'<text x="{left - 8}" y="{at_y(y) + 4:.1f}" text-anchor="end" fill="#555">{y:,.0f}</text>')
-    for x, _ in values:
+        out.append(f'<text x="{left - 8}" y="{at_y(y) + 4:.1f}" text-anchor="end" fill="#555">{y:,.{digits}f}</text>')
+    for x, _ in rows:
         out.append(
             f'<text x="{at_x(x):.1f}" y="{high - below + 18}" text-anchor="middle" fill="#555">{human(x)}</text>'
         )
-    out.append(
-        '<polyline fill="none" stroke="#1769aa" stroke-width="2" points="'
-        + " ".join(f"{at_x(x):.1f},{at_y(y):.1f}" for x, y in values)
-        + '"/>'
-    )
-    out += [f'<circle cx="{at_x(x):.1f}" cy="{at_y(y):.1f}" r="3.5" fill="#1769aa"/>' for x, y in values]
+    for number, (key, (colour, dashes)) in enumerate(zip(y_keys, LINE_STYLES)):
+        stroke = f'stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}"'
+        points = [(f"{at_x(x):.1f}", f"{at_y(row[key]):.1f}") for x, row in rows]
+        out.append(f'<polyline fill="none" {stroke} points="{" ".join(map(",".join, points))}"/>')
+        out += [f'<circle cx="{x}" cy="{y}" r="3.5" fill="{colour}"/>' for x, y in points]
+        if len(y_keys) > 1:
+            y = 54 + 16 * number
+            out.append(f'<line x1="{left + 10}" x2="{left + 40}" y1="{y}" y2="{y}" {stroke}/>')
+            out.append(f'<text x="{left + 48}" y="{y + 4}" fill="#222">{NAMES[key]}</text>')
     out.append(f'<text x="{(left + wide) / 2}" y="{high - 8}" text-anchor="middle" fill="#222">{x_name}</text>')
     out.append(
         f'<text transform="translate(16 {high / 2}) rotate(-90)" text-anchor="middle" fill="#222">{y_name}</text></svg>'
@@ -381,10 +398,88 @@ def with_spread(row, ends, key):
     return text(row[key]) + f" ({lowest} to {highest})" * (lowest != highest)
 
 
+NODES_TEXT = """\
+# Growth
+
+**What do more nodes give?** Nine nodes can serve {send_leader:.1f} times the sends and {page_leader:.1f} times the \
+pages of three, if each
+request goes to the leader of its channel. The clients for Python and TypeScript \
+[do that by themselves](reference/api.md#choose-a-node)
+when you give them the addresses of all nodes. With curl or behind a proxy, most requests are forwarded, and nine nodes
+serve {send_any:.1f} times the sends and {page_any:.1f} times the pages. More nodes do not speed up a single channel, \
+which has one leader.
+
+![Capacity of three, five and nine nodes](images/growth-nodes.svg)
+
+**This capacity is computed from CPU time on one machine.** It was not measured on nine machines. A cluster is full \
+when its busiest
+node is, so the figure is the number of requests for each CPU second of that node. All nodes and the load generator \
+share the
+processors and their caches, which makes each request of a larger cluster more costly. The limits of real disks and \
+networks are not in it.
+
+The load is `lethe-bench chat` in 1,024 equally busy rooms, with {clients} clients for each node. A page has the \
+newest 50 messages.
+The tables show the capacity, relative to three nodes whose clients ask any node, and the CPU time of the busiest node \
+for one request.
+
+{setting}
+
+{capacities}
+
+{costs}
+
+Three times the nodes do not give three times the capacity, for two reasons. Of 64 slots, the busiest of nine nodes \
+leads 8, where that of
+three leads 22: that allows 2.75 times. And a node with eight peers sends more packets, and smaller ones, than a node \
+with two.
+
+**On the way to 100 nodes, the first limit is the number of slots.** This is on paper: nine is the largest cluster \
+that was measured.
+A node leads whole slots, and their number cannot change later. With the default of 64, the busiest of 16 nodes leads \
+4 slots, and so does
+the busiest of 21. So [choose more slots](#choosing-clusterslot_count) for a cluster that may outgrow nine nodes. \
+The next limit is fixed:
+a cluster has at most 64 nodes. Beyond that, divide the channels between several clusters.
+
+## The other measurements
+
+The rest of this page shows how Lethe behaves with more messages, slots, channels and clients, and with larger payloads.
+`python3 -m tests.bench.growth` generates the page, with all nodes and the load generator on one machine. The part \
+Messages plays
+[a chat](benchmarks.md#a-chat-compared-with-postgresql), and counts CPU time and bytes. The parts from Slots on \
+measure rates of
+three nodes; their last column compares each row with the best one. Do not compare results of different machines.
+A part with several rounds shows the median, and the lowest and highest value in parentheses.
+"""
+
+
+def nodes_lines(part, images):
+    """The beginning of the page."""
+    _, title, x_name, _, y_name = PARTS["nodes"]
+    plot(os.path.join(images, "growth-nodes.svg"), part["rows"], title, x_name, CAPACITIES, y_name)
+
+    def table(keys):
+        lines = ["| nodes | " + " | ".join(NAMES[key] for key in keys) + " |", "|--:" * (len(keys) + 1) + "|"]
+        for count, row in part["rows"]:
+            cells = [with_spread(row, part["spread"][str(count)], key) for key in keys]
+            lines.append(f"| {count} | {' | '.join(cells)} |")
+        return "\n".join(lines)
+
+    text = NODES_TEXT.format(
+        **part["rows"][-1][1],
+        clients=CLIENTS_FOR_EACH_NODE,
+        setting=f"{part['machine']}; {part['seconds']} s each, {part['rounds']} round(s){', --quick' * part['quick']}.",
+        capacities=table(CAPACITIES),
+        costs=table([f"{key}_us" for key in CAPACITIES]),
+    )
+    return text.split("\n")
+
+
 def part_lines(name, part, images):
     _, title, x_name, y_key, y_name = PARTS[name]
     rows, is_rate = part["rows"], name not in NOTES
-    plot(os.path.join(images, f"growth-{name}.svg"), rows, title, x_name, y_key, y_name)
+    plot(os.path.join(images, f"growth-{name}.svg"), rows, title, x_name, [y_key], y_name)
     keys, best = list(rows[0][1]), max(row[y_key] for _, row in rows)
     lines = [
         f"## {title}",
@@ -408,29 +503,8 @@ def part_lines(name, part, images):
 def write_page(path, report):
     images = os.path.join(os.path.dirname(path), "images")
     os.makedirs(images, exist_ok=True)
-    lines = [
-        "# Growth",
-        "",
-        (
-            "This page shows how Lethe behaves with more messages, nodes, slots, channels and clients, and with larger"
-            " payloads."
-        ),
-        (
-            "`python3 -m tests.bench.growth` generates it, with all nodes and the load generator on one machine. The"
-            " first two parts play"
-        ),
-        (
-            "[a chat](benchmarks.md#a-chat-compared-with-postgresql), and count CPU time and bytes. The parts from"
-            " Slots on measure rates of"
-        ),
-        (
-            "three nodes; their last column compares each row with the best one. Do not compare results of different"
-            " machines."
-        ),
-        "A part with several rounds shows the median, and the lowest and highest value in parentheses.",
-        "",
-    ]
-    for name in PARTS:
+    lines = nodes_lines(report["nodes"], images) if "nodes" in report else ["# Growth", ""]
+    for name in list(PARTS)[1:]:
         if name == "slots" and "messages" in report:
             lines += sizing_lines(report["messages"]["rows"][-1][1]["table_bytes"])
         if name in report:
