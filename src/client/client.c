@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements client.h with one libcurl handle per client, which keeps the connections to all servers open.
  *
- * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for an append, which the
- * server may already have applied. To repeat a request, libcurl must rewind its body. So bodies are passed by
- * callback, and on_rewind fails unless the request may be repeated. */
+ * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
+ * server may already have applied, so on_request prevents it unless the request may be repeated. */
 #include "client/client.h"
 
 #include "base/alloc.h"
@@ -37,7 +36,7 @@ struct server_attempt {
     const struct client_request *request; /* borrowed */
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
-    size_t sent;                          /* bytes of the request body that libcurl has taken */
+    bool is_sent;                         /* the request may have reached the server */
     bool is_too_large, is_begun;          /* is_begun: a part of the reply was passed to on_data */
 };
 
@@ -177,28 +176,20 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     return size * count;
 }
 
-/* Gives libcurl the next piece of the request's body. */
-static size_t on_send(char *data, size_t size, size_t count, void *arg)
+/* Called each time libcurl has a connection and is about to send the request. */
+static int on_request(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
 {
     struct server_attempt *attempt = arg;
-    struct bytes body = attempt->request->body;
-    size_t len = body.len - attempt->sent;
-    if (len > size * count)
-        len = size * count;
-    if (len > 0)
-        memcpy(data, body.data + attempt->sent, len);
-    attempt->sent += len;
-    return len;
-}
+    (void)remote_ip;
+    (void)local_ip;
+    (void)remote_port;
+    (void)local_port;
 
-/* Called when libcurl wants to send the body again. Failing here keeps it from repeating the request. */
-static int on_rewind(void *arg, curl_off_t offset, int origin)
-{
-    struct server_attempt *attempt = arg;
-    if (!attempt->request->may_repeat || origin != SEEK_SET || offset != 0)
-        return CURL_SEEKFUNC_FAIL;
-    attempt->sent = 0;
-    return CURL_SEEKFUNC_OK;
+    bool is_harmless = attempt->request->may_repeat || attempt->request->method == CLIENT_GET;
+    if (attempt->is_sent && !is_harmless)
+        return CURL_PREREQFUNC_ABORT;
+    attempt->is_sent = true;
+    return CURL_PREREQFUNC_OK;
 }
 
 /* ---- one try --------------------------------------------------------------------------------- */
@@ -214,40 +205,19 @@ static void add_header(struct curl_slist **list, const char *name, const char *v
     buf_done(&line);
 }
 
-static void set_method(CURL *curl, struct server_attempt *attempt)
+static void set_method(CURL *curl, const struct client_request *request)
 {
-    const struct client_request *request = attempt->request;
     static const char *const names[] = {"GET", "POST", "PUT", "DELETE"};
 
     /* The handle keeps the options of the previous request, so first reset it to a request without a body. */
     curl_easy_setopt(curl, CURLOPT_HTTPGET, 1L);
     if (request->method == CLIENT_POST || request->content_type != NULL) {
-        curl_easy_setopt(curl, CURLOPT_POST, 1L);
-        curl_easy_setopt(curl, CURLOPT_POSTFIELDS, NULL);
+        const char *body = request->body.len > 0 ? (const char *)request->body.data : ""; /* NULL would read stdin */
         curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.len);
-        curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_send);
-        curl_easy_setopt(curl, CURLOPT_READDATA, attempt);
-        curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
-        curl_easy_setopt(curl, CURLOPT_SEEKDATA, attempt);
+        curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body);
     }
 
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, names[request->method]);
-}
-
-/* True if the request cannot have reached the server. */
-static bool is_not_sent(CURLcode code)
-{
-    return code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY ||
-           code == CURLE_URL_MALFORMAT || code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_SSL_CONNECT_ERROR ||
-           code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
-}
-
-/* True if the time limit ended while connecting. */
-static bool is_connect_timeout(CURL *curl, CURLcode code)
-{
-    curl_off_t connected_us = 0;
-    return code == CURLE_OPERATION_TIMEDOUT &&
-           curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK && connected_us == 0;
 }
 
 /* Looks up a header of the last reply. */
@@ -256,10 +226,8 @@ static bool find_header(CURL *curl, const char *name, struct curl_header **ret_h
     return curl_easy_header(curl, name, 0, CURLH_HEADER, -1, ret_header) == CURLHE_OK;
 }
 
-/* Sends the request to one server, and fills in attempt->reply. Sets *ret_not_sent if the request has certainly not
- * reached the server. */
-static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt,
-                           bool *ret_not_sent)
+/* Sends the request to one server, and fills in attempt->reply. */
+static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt)
 {
     CURL *curl = client->curl;
     const struct client_request *request = attempt->request;
@@ -287,6 +255,8 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, attempt);
+    curl_easy_setopt(curl, CURLOPT_PREREQFUNCTION, on_request);
+    curl_easy_setopt(curl, CURLOPT_PREREQDATA, attempt);
 
     /* A request without a time limit fails only if less than one byte per second arrives for SILENCE_MAX_S. */
     uint32_t timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : client->timeout_ms;
@@ -294,8 +264,10 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, timeout_ms == CLIENT_NO_LIMIT ? 1L : 0L);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_MAX_S);
 
-    set_method(curl, attempt);
+    set_method(curl, request);
     CURLcode code = curl_easy_perform(curl);
+    if (code == CURLE_ABORTED_BY_CALLBACK) /* by on_request */
+        (void)snprintf(client->error, sizeof(client->error), "the connection was closed without a reply");
 
     struct curl_header *next = NULL;
     long status = 0;
@@ -307,7 +279,6 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     if (!attempt->is_begun)
         attempt->reply->status = (int)status;
     attempt->reply->server = server;
-    *ret_not_sent = is_not_sent(code) || is_connect_timeout(curl, code);
 
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, NULL);
     curl_slist_free_all(headers);
@@ -317,13 +288,11 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 
 /* Like try_server, for a server that may be a proxy. Only a proxy replies with 502: its node has not answered, and may
  * have applied the request. That counts as no reply. The proxy gives a repeated request to another node. */
-static CURLcode try_gateway(struct client *client, const char *server, struct server_attempt *attempt,
-                            bool *ret_not_sent)
+static CURLcode try_gateway(struct client *client, const char *server, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
         reply_clear(attempt->reply);
-        attempt->sent = 0;
-        CURLcode code = try_server(client, server, attempt, ret_not_sent);
+        CURLcode code = try_server(client, server, attempt);
         if (code != CURLE_OK || attempt->reply->status != 502)
             return code;
     }
@@ -370,16 +339,17 @@ static enum err try_servers(struct client *client, const struct client_request *
         size_t index = (first + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why here = {0};
-        bool not_sent = false;
-        CURLcode code = try_gateway(client, client->servers[index], &attempt, &not_sent);
+        CURLcode code = try_gateway(client, client->servers[index], &attempt);
 
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
         if (is_answered || attempt.is_begun)
             client->current = index;
         if (is_answered)
             return OK;
-        if (attempt.is_begun) /* on_data has received a part of the reply, so only the caller can resume it */
+        if (attempt.is_begun) {         /* on_data has received a part of the reply, so only the caller can resume it */
+            client_reply_done(refusal); /* an earlier 503 must not hide that */
             return fault(client, reply, ERR_TIMEOUT, code, why);
+        }
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
 
@@ -390,12 +360,12 @@ static enum err try_servers(struct client *client, const struct client_request *
 
         /* Report the first error. But an error after the request was sent matters more than one that says it was
          * not. */
-        fault(client, reply, not_sent ? ERR_IO : err_if_sent, code, &here);
-        if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && !not_sent))
+        fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &here);
+        if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && attempt.is_sent))
             first_why = here;
 
         /* The server may have applied the request, so the next one gets it only if that is harmless. */
-        if (!not_sent && !request->may_repeat)
+        if (attempt.is_sent && !request->may_repeat)
             break;
     }
     return why_set(why, first_why.err, "%s", first_why.text);

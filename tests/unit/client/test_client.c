@@ -240,9 +240,100 @@ START_TEST(test_append_is_not_repeated_on_a_dead_connection)
 }
 END_TEST
 
+START_TEST(test_write_without_a_body_is_not_repeated_on_a_dead_connection)
+{
+    const enum client_method methods[] = {CLIENT_DELETE, CLIENT_POST, CLIENT_PUT};
+    for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
+        unsigned count = 0;
+        struct unit_server *server = unit_server_start(answer_once, &count);
+        struct client *client = client_of(unit_server_url(server), NULL);
+        struct client_reply reply;
+        client_reply_init(&reply);
+
+        const struct client_request request = {.method = methods[i], .path = "/x"};
+        ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
+        ck_assert_int_eq(client_call(client, &request, &reply, NULL), ERR_OUTCOME_UNKNOWN);
+        ck_assert_uint_eq(unit_server_requests(server), 2);
+
+        client_reply_done(&reply);
+        client_free(client);
+        unit_server_stop(server);
+    }
+}
+END_TEST
+
+/* Closes the connection instead of replying to the second request, and replies to all others. */
+static const char *hang_up_once(const char *request, void *arg)
+{
+    unsigned *count = arg;
+    return (*count)++ == 1 ? NULL : answer_ok(request, NULL);
+}
+
+START_TEST(test_harmless_write_is_repeated_on_a_dead_connection)
+{
+    unsigned count = 0;
+    struct unit_server *server = unit_server_start(hang_up_once, &count);
+    struct client *client = client_of(unit_server_url(server), NULL);
+    struct client_reply reply;
+    client_reply_init(&reply);
+
+    const struct client_request request = post(true);
+    ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
+    ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
+    ck_assert_uint_eq(unit_server_requests(server), 3);
+    ck_assert_ptr_nonnull(strstr(last_request, "{\"payload\":\"hi\"}"));
+
+    client_reply_done(&reply);
+    client_free(client);
+    unit_server_stop(server);
+}
+END_TEST
+
+/* Sends one valid chunk, and then an invalid one. */
+static const char *answer_broken_stream(const char *request, void *arg)
+{
+    (void)request;
+    (void)arg;
+    return "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npart\r\n?\r\n";
+}
+
+static bool collect(struct bytes data, void *arg)
+{
+    buf_append_bytes(arg, data);
+    return true;
+}
+
+START_TEST(test_broken_stream_is_reported_after_a_refusal)
+{
+    struct unit_server *busy = unit_server_start(answer_busy, NULL);
+    struct unit_server *broken = unit_server_start(answer_broken_stream, NULL);
+    struct client *client = client_of(unit_server_url(busy), unit_server_url(broken));
+    struct buf received = BUF_INIT;
+    struct client_reply reply;
+    client_reply_init(&reply);
+
+    struct client_request request = get;
+    request.on_data = collect;
+    request.arg = &received;
+    enum err err = client_call(client, &request, &reply, NULL);
+    ck_assert_str_eq(buf_string(&received), "part");
+    ck_assert_int_eq(err, ERR_TIMEOUT);
+    ck_assert_int_eq(reply.status, 200);
+
+    buf_done(&received);
+    client_reply_done(&reply);
+    client_free(client);
+    unit_server_stop(busy);
+    unit_server_stop(broken);
+}
+END_TEST
+
 Suite *suite_client(void)
 {
     return UNIT_SUITE("client", 20, test_request_and_reply, test_dots_stay_in_the_path, test_long_path,
                       test_unreachable_server, test_next_server, test_faults_of_all_servers, test_unknown_outcome,
-                      test_append_is_not_repeated_on_a_dead_connection);
+                      test_append_is_not_repeated_on_a_dead_connection,
+                      test_write_without_a_body_is_not_repeated_on_a_dead_connection,
+                      test_harmless_write_is_repeated_on_a_dead_connection,
+                      test_broken_stream_is_reported_after_a_refusal);
 }
