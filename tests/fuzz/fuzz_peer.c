@@ -92,7 +92,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     disable_log();
     struct world *world = test_world(3, &leader);
     bool to_leader = reader_u8(&in) % 2 == 0;
-    node_id other = leader % 3 + 1, id = to_leader ? leader : other, from = to_leader ? other : leader;
+    node_id other = node_after(leader, 3), id = to_leader ? leader : other, from = to_leader ? other : leader;
     (void)test_send(world, leader, "x");
     world_cut(world, 0, other, true); /* keeps its requests pending */
     ck_assert_int_eq(test_call_command(world, other, &write, 0, test_append("c", "y", NULL), 200), OK);

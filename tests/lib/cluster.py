@@ -63,6 +63,10 @@ class Cluster:
     def node(self, node_id):
         return self.nodes[node_id - 1]
 
+    def node_after(self, node):
+        """The node with the next id. The first node follows the last."""
+        return self.nodes[node.id % len(self.nodes)]
+
     def others(self, node):
         return [other for other in self.nodes if other is not node]
 

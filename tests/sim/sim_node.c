@@ -604,7 +604,7 @@ static void draw_link(struct rng *rng, struct buf *line, void *state)
     const struct drawn *d = state;
     unsigned a = any_node(rng, state), b = any_node(rng, state);
     if (one_in(rng, 8) && d->nodes > 1)
-        buf_printf(line, "link-down %u peer=%u\n", a, b == a ? a % 2 + 1 : b);
+        buf_printf(line, "link-down %u peer=%u\n", a, b == a ? (unsigned)node_after(a, 2) : b);
     else if (strcmp(verb, "release") == 0) /* one link seldom has a packet that is held */
         buf_append_string(line, "release *->*\n");
     else if (verb[1] == 'l' || verb[1] == 'n') /* clog, unclog */
@@ -645,7 +645,7 @@ enum { DATA_FAMILIES = 7 }; /* the first ones, which an install replaces */
 static void draw_two_damaged(struct rng *rng, struct buf *line, const struct drawn *d, bool is_same)
 {
     enum { ENTRY_BYTES = 1200 };
-    unsigned first = any_node(rng, d), nodes[] = {first, first % d->nodes + 1};
+    unsigned first = any_node(rng, d), nodes[] = {first, (unsigned)node_after(first, d->nodes)};
     unsigned logs = one_in(rng, 6) ? 1 : 2 * (unsigned)rng_below(rng, 2);
     unsigned row = (unsigned)rng_below(rng, ENTRY_BYTES);
     const char *family = families[rng_below(rng, DATA_FAMILIES)];
@@ -872,7 +872,7 @@ static void draw_serve(struct rng *rng, struct buf *line, void *state)
  * that follows can begin and end between two ticks. */
 static void draw_absence(struct rng *rng, struct buf *line, const struct drawn *d)
 {
-    unsigned away = any_node(rng, d), other = away % d->nodes + 1;
+    unsigned away = any_node(rng, d), other = (unsigned)node_after(away, d->nodes);
     char channel = any_channel(rng);
     buf_printf(line, "send %u %c \"m\"\nrun 3000\n", other, channel);
     for (unsigned i = 1; i <= d->nodes; i++)
@@ -891,7 +891,7 @@ static void draw_absence(struct rng *rng, struct buf *line, const struct drawn *
  * one. It may be cut off at first, or start twice. Clients use it, and mostly an operator removes it. */
 static void draw_wrong_directory(struct rng *rng, struct buf *line, const struct drawn *d)
 {
-    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = node % d->founders + 1;
+    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = (unsigned)node_after(node, d->founders);
     char channel = any_channel(rng);
     buf_printf(line, "quiet\nsend %u %c \"m\"\nrun 1000\nkeep-disk %u\n", other, channel, node);
     buf_printf(line, "crash %u lose=none\nrestart %u\nrun 4000\n", node, node);
@@ -915,7 +915,7 @@ static void draw_volume(struct rng *rng, struct buf *line, void *state)
 {
     static const unsigned pauses[] = {0, 500, 2000, 3000, 4000, 6000, 20000};
     const struct drawn *d = state;
-    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = node % d->founders + 1;
+    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = (unsigned)node_after(node, d->founders);
     buf_printf(line, "%slose %u\n", one_in(rng, 2) ? "heal\nrun 10000\n" : "", node);
     buf_printf(line, "delete %u %c tail:2 clamp=1 erase=1\n", other, any_channel(rng));
     buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);

@@ -256,4 +256,16 @@ void machine_options(struct machine *machine, struct node_options *options,
 /* The newest member table of any node, or NULL. */
 const struct members *world_table(struct world *world);
 
+/* The next of the nodes 1 to `nodes`. Node 1 follows the last. */
+static inline node_id node_after(node_id id, uint32_t nodes)
+{
+    return id % nodes + 1;
+}
+
+/* The node of a cluster of three that is neither a nor b. */
+static inline node_id third_node(node_id a, node_id b)
+{
+    return 1 + 2 + 3 - a - b;
+}
+
 #endif

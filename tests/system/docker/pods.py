@@ -129,9 +129,9 @@ def pods_are_updated(one):
     """a rolling update under load that waits only for the probe; the other pods stay ready"""
     with Load(one) as work:
         for node in reversed(NODES):
-            pod = one.pods[node - 1]
+            pod, running_node = one.pods[node - 1], NODES[node % len(NODES)]
             one.stop(pod)
-            work.wait_for_writes(node % 3 + 1)
+            work.wait_for_writes(running_node)
             for other in set(one.pods) - {pod}:
                 retry(lambda p=other: one.probe(p, "readinessProbe"), PATIENCE, f"{other} is ready without {pod}")
             one.start(pod)

@@ -87,7 +87,8 @@ def test_log(cluster):
 
 def test_full_sync(cluster):
     def is_taken():  # the follower may have become the leader
-        code, out, err = ctl(cluster, "full-sync", "3", str(cluster.leader(3).id % 3 + 1), "--yes")
+        follower = cluster.node_after(cluster.leader(3))
+        code, out, err = ctl(cluster, "full-sync", "3", str(follower.id), "--yes")
         check(code == 0 or "this node leads the slot" in err, f"{code} {out} {err}")
         return code == 0
 

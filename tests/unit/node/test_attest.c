@@ -139,7 +139,7 @@ START_TEST(nodes_sign_a_job_when_all_have_purged_it)
     struct rig rig = rig_new();
     struct arena arena;
     arena_init(&arena);
-    node_id follower = rig.leader % NODES + 1;
+    node_id follower = node_after(rig.leader, NODES);
     ck_assert_uint_eq(signed_slots(&rig, rig.leader), 0);
     ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
     step_in(&rig, 0, DELETE_JOB_BEGIN, true);
@@ -189,7 +189,7 @@ static struct rig rig_with_erased_message(void)
 START_TEST(the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job)
 {
     struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
+    node_id follower = node_after(rig.leader, NODES);
     struct machine *machine = &rig.world->machines[follower];
     struct test_call call;
     machine_slow_reads(machine, 0, UINT32_MAX);
@@ -249,7 +249,7 @@ END_TEST
 START_TEST(the_rows_of_the_certificate_of_a_job_are_read_again)
 {
     struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
+    node_id follower = node_after(rig.leader, NODES);
     struct machine *machine = &rig.world->machines[follower];
     struct test_call call;
     machine_slow_reads(machine, 0, UINT32_MAX);
@@ -272,7 +272,7 @@ END_TEST
 START_TEST(a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache)
 {
     struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
+    node_id follower = node_after(rig.leader, NODES);
     struct machine *machine = &rig.world->machines[follower];
     struct test_call call;
     machine_slow_reads(machine, 0, UINT32_MAX);
@@ -523,7 +523,7 @@ START_TEST(a_certificate_needs_no_particular_node)
         world_run(rig.world, 5000);
     }
     rig.leader = world_elect(rig.world, 0);
-    node_id drained = rig.leader % NODES + 1;
+    node_id drained = node_after(rig.leader, NODES);
     change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
     world_run(rig.world, PURGE_MS);
     ck_assert_uint_eq(signed_slots(&rig, drained), 0);
@@ -701,7 +701,7 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     }
     second = certify(&rig, &arena);
     ck_assert_uint_gt(certificate_sum(&second).purged_ms, certificate_sum(&first).purged_ms);
-    node_id restarted = rig.leader % NODES + 1;
+    node_id restarted = node_after(rig.leader, NODES);
     world_crash(rig.world, restarted, MEMDISK_KEEP_ALL);
     test_start(rig.world, restarted);
     world_run(rig.world, PURGE_MS);

@@ -27,11 +27,6 @@ static struct world *short_world(uint64_t seed, uint32_t chunk_rows, node_id *re
     return world;
 }
 
-static node_id follower_of(node_id leader)
-{
-    return leader % 3 + 1;
-}
-
 static uint64_t delete_range(struct world *world, node_id id, uint64_t start, uint64_t end)
 {
     struct test_call call;
@@ -101,7 +96,7 @@ START_TEST(a_node_that_was_down_shows_no_deleted_message)
     struct world *world = short_world(7, 0, &leader);
     send_many(world, leader, 1000);
     world_run(world, 2000);
-    node_id away = follower_of(leader);
+    node_id away = node_after(leader, 3);
     world_crash(world, away, MEMDISK_KEEP_ALL);
     uint64_t index = delete_range(world, leader, 100, 200);
     send_many(world, leader, 30);
@@ -164,7 +159,7 @@ static bool tap_drop(const struct parcel *parcel, void *arg)
  * the member. */
 static node_id leave_behind(struct world *world, node_id leader, int before, int after)
 {
-    node_id away = follower_of(leader);
+    node_id away = node_after(leader, 3);
     send_many(world, leader, before);
     world_run(world, 2000);
     world_crash(world, away, MEMDISK_KEEP_ALL);
@@ -190,7 +185,7 @@ START_TEST(a_replica_applies_its_log_before_it_gets_rows)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id away = follower_of(leader);
+    node_id away = node_after(leader, 3);
     world_run(world, 3000); /* a node syncs rows several times after its start, and then every ten seconds */
     world->machines[away].is_background_stalled = true; /* or a flush would save the rows */
     send_many(world, leader, 300);
@@ -222,8 +217,9 @@ START_TEST(a_replica_below_the_floor_gets_a_full_install)
     node_id leader;
     struct world *world = short_world(8, 0, &leader);
     node_id away = leave_behind(world, leader, 100, 20);
+    node_id healthy_follower = third_node(leader, away);
     /* An operator collects records that one member has not applied. */
-    struct test_call call = order(world, 6 - leader - away, NODE_CALL_COLLECT, 0, true, 2000);
+    struct test_call call = order(world, healthy_follower, NODE_CALL_COLLECT, 0, true, 2000);
     ck_assert_int_eq(call.call.err, OK);
     ck_assert_uint_eq(call.call.admin->floor_before, 0);
     ck_assert_uint_gt(call.call.admin->floor_after, 100);
@@ -305,7 +301,7 @@ START_TEST(an_operator_compacts_the_log)
     struct world *world = test_world(3, &leader); /* keeps all records by default */
     send_many(world, leader, 50);
     world_run(world, 100); /* all have applied the last one */
-    node_id asked = follower_of(leader), third = 6 - leader - asked;
+    node_id asked = node_after(leader, 3), third = third_node(leader, asked);
     struct test_call call = order(world, asked, NODE_CALL_COMPACT, 0, false, 3000);
     ck_assert_int_eq(call.call.err, OK);
     ck_assert_uint_eq(call.call.admin->items_count, 3);
@@ -352,7 +348,7 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     struct world *world = short_world(12, 0, &leader);
     send_many(world, leader, 40);
     world_run(world, 2000);
-    node_id peer = follower_of(leader);
+    node_id peer = node_after(leader, 3);
     struct machine *machine = &world->machines[peer];
     world_stop(world, peer);
     ck_assert_int_eq(machine_open_store(machine, false, NULL), OK);
@@ -385,7 +381,7 @@ START_TEST(a_copy_that_stalls_makes_purge_and_repair_overdue)
     world_options_init(&options, 3, 11);
     options.node.erase_deadline_ms = 600000;
     struct world *world = test_world_of(&options, &leader);
-    node_id peer = follower_of(leader);
+    node_id peer = node_after(leader, 3);
     struct tap tap = {.chunks_left = 0};
     struct node_metrics metrics;
     send_many(world, leader, 40);
@@ -421,7 +417,7 @@ START_TEST(an_operator_requests_a_full_install)
     struct world *world = short_world(11, 3, &leader);
     send_many(world, leader, 40);
     world_run(world, 2000);
-    node_id peer = follower_of(leader);
+    node_id peer = node_after(leader, 3);
     struct store_batch *batch = store_batch_new(node_store(world_node(world, peer)));
     struct row_message row = {.message_id = 1, .timestamp_ms = 1, .body.payload = bytes_of_string("z")};
     store_put_message(batch, 0, test_channel("foreign"), 1, &row);
@@ -545,8 +541,9 @@ START_TEST(writes_continue_during_an_install)
     world_run(world, 2000);
     struct node_slot view = view_of(world, leader);
     ck_assert_uint_le(view.first_index, target + 1);
-    ck_assert_int_eq(view.replicas[away < 6 - leader - away ? 1 : 2].node, away);
-    ck_assert_int_eq(view.replicas[away < 6 - leader - away ? 1 : 2].state, NODE_DELTA);
+    node_id healthy_follower = third_node(leader, away);
+    ck_assert_int_eq(view.replicas[away < healthy_follower ? 1 : 2].node, away);
+    ck_assert_int_eq(view.replicas[away < healthy_follower ? 1 : 2].state, NODE_DELTA);
     struct test_call call = order(world, leader, NODE_CALL_COMPACT, 0, false, 4000);
     ck_assert_int_eq(call.call.err, OK);
     for (uint32_t i = 0; i < call.call.admin->items_count; i++) {
@@ -582,7 +579,7 @@ START_TEST(an_install_survives_a_change_of_leader)
     test_start(world, away);
     world_run(world, 1000);
     ck_assert(view_of(world, away).installing);
-    node_id other = 6 - leader - away;
+    node_id other = third_node(leader, away);
     struct test_call call;
     ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, other, 3000), OK);
     test_wait(world, &call, 3000);
@@ -835,7 +832,7 @@ START_TEST(a_replica_that_differs_from_the_majority_is_repaired)
     struct node_slot view = view_of(world, leader);
     for (node_id id = 1; id <= 3; id++)
         ck_assert_int_eq(replica_of(&view, id)->checked, NODE_CHECKED_OK);
-    node_id bad = follower_of(leader);
+    node_id bad = node_after(leader, 3);
     world_crash(world, bad, MEMDISK_KEEP_ALL);
     plant_divergence(world, bad);
     struct tap tap = {.chunks_left = 0};
@@ -997,23 +994,23 @@ START_TEST(a_replica_that_is_down_is_reported_as_unchecked)
     struct world *world = short_world(22, 0, &leader);
     send_many(world, leader, 30);
     world_run(world, 4000);
-    node_id away = follower_of(leader);
+    node_id away = node_after(leader, 3), healthy_follower = third_node(leader, away);
     struct node_slot view = view_of(world, leader);
     ck_assert_int_eq(replica_of(&view, away)->checked, NODE_CHECKED_OK);
     world_crash(world, away, MEMDISK_KEEP_ALL);
     world_run(world, 6000);
     view = view_of(world, leader);
     ck_assert_int_eq(replica_of(&view, away)->checked, NODE_UNCHECKED);
-    ck_assert_int_eq(replica_of(&view, 6 - leader - away)->checked, NODE_CHECKED_OK);
+    ck_assert_int_eq(replica_of(&view, healthy_follower)->checked, NODE_CHECKED_OK);
     ck_assert_int_eq(replica_of(&view, leader)->checked, NODE_CHECKED_OK);
     uint64_t index = delete_range(world, leader, 1, 3);
     world_run(world, 2000);
     ck_assert_uint_eq(count_applied(world, leader, index), 2);
-    ck_assert_uint_eq(count_applied(world, 6 - leader - away, index), 2);
+    ck_assert_uint_eq(count_applied(world, healthy_follower, index), 2);
     /* A follower has no status of other replicas, so it asks the leader. */
-    view = view_of(world, 6 - leader - away);
+    view = view_of(world, healthy_follower);
     ck_assert_uint_lt(view.replicas_count, 3);
-    struct test_call call = order(world, 6 - leader - away, NODE_CALL_SLOT, 0, false, 1000);
+    struct test_call call = order(world, healthy_follower, NODE_CALL_SLOT, 0, false, 1000);
     ck_assert_int_eq(call.call.err, OK);
     ck_assert(call.call.admin->has_slot);
     struct node_slot own = view_of(world, leader);
@@ -1064,7 +1061,7 @@ static void random_call(struct world *world, struct rng *rng, node_id leader)
     } else if (what == 4) {
         err = test_call_admin(world, leader, &call, 0, NODE_CALL_COLLECT, 0, rng_below(rng, 4) == 0, 2000);
     } else if (what == 5 && rng_below(rng, 4) == 0) {
-        err = test_call_admin(world, leader, &call, 0, NODE_CALL_FULL_SYNC, follower_of(leader), false, 2000);
+        err = test_call_admin(world, leader, &call, 0, NODE_CALL_FULL_SYNC, node_after(leader, 3), false, 2000);
     } else {
         char number[24];
         (void)snprintf(number, sizeof(number), "n%u", (unsigned)rng_below(rng, 1000));

@@ -513,7 +513,7 @@ START_TEST(the_loop_does_not_pass_removed_delete_records)
     ck_assert_uint_lt(steps_of_a_minute(world, leader), EXPIRIES);
 
     /* A new leader passes them once, and not on its loop. */
-    node_id next = leader % NODES + 1;
+    node_id next = node_after(leader, NODES);
     struct test_call call;
     world->machines[next].is_background_stalled = true;
     ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, next, 1000), OK);

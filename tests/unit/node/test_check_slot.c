@@ -110,17 +110,17 @@ START_TEST(a_check_finds_and_repairs_damaged_rows)
 {
     node_id leader;
     struct world *world = three(2, 0, &leader);
-    node_id bad = leader % 3 + 1;
+    node_id bad = node_after(leader, 3), healthy_follower = third_node(leader, bad);
     struct arena arena;
     arena_init(&arena);
     rot_while_down(world, bad);
     ck_assert(!view_of(world, bad).diverged);
-    struct node_job job = check(world, 6 - leader - bad, 8000, &arena);
+    struct node_job job = check(world, healthy_follower, 8000, &arena);
     ck_result(&job, 0, "diverged");
     ck_result(&job, bad, "diverged");
     ck_assert_uint_gt(strlen(item_of(&job, bad)->reason), 0);
     ck_result(&job, leader, "ok");
-    ck_result(&job, 6 - leader - bad, "ok");
+    ck_result(&job, healthy_follower, "ok");
     ck_assert_uint_eq(test_count(world, bad), 30);
     ck_assert(!view_of(world, bad).diverged);
     ck_assert(!view_of(world, bad).quarantined);
@@ -179,7 +179,7 @@ START_TEST(a_new_leader_repairs_what_the_old_one_found)
 {
     node_id leader;
     struct world *world = three(4, 0, &leader);
-    node_id bad = leader % 3 + 1;
+    node_id bad = node_after(leader, 3);
     struct arena arena;
     arena_init(&arena);
     rot_while_down(world, bad);
@@ -211,7 +211,7 @@ START_TEST(quarantine_survives_a_restart)
 {
     node_id leader;
     struct world *world = three(11, 0, &leader);
-    node_id bad = leader % 3 + 1;
+    node_id bad = node_after(leader, 3);
     struct arena arena;
     arena_init(&arena);
     rot_while_down(world, bad);
@@ -252,7 +252,7 @@ START_TEST(a_node_that_is_down_is_reported_as_unchecked)
 {
     node_id leader;
     struct world *world = three(5, 0, &leader);
-    node_id away = leader % 3 + 1;
+    node_id away = node_after(leader, 3);
     struct arena arena;
     arena_init(&arena);
     world_crash(world, away, MEMDISK_KEEP_ALL);
@@ -276,7 +276,7 @@ START_TEST(a_failed_read_during_a_check_stops_the_node)
 {
     node_id leader;
     struct world *world = three(6, 0, &leader);
-    node_id victim = leader % 3 + 1;
+    node_id victim = node_after(leader, 3);
     char name[NODE_JOB_ID_BYTES];
     world->machines[victim].is_background_stalled = true;
     start_check(world, leader, name);
@@ -296,7 +296,7 @@ START_TEST(a_replica_that_is_behind_is_reported_as_unchecked)
 {
     node_id leader;
     struct world *world = three(6, 0, &leader);
-    node_id slow = leader % 3 + 1;
+    node_id slow = node_after(leader, 3);
     struct arena arena;
     arena_init(&arena);
     world->machines[slow].is_disk_stalled = true;
@@ -319,7 +319,7 @@ START_TEST(a_check_survives_the_loss_of_a_leader)
 {
     node_id leader;
     struct world *world = three(7, 0, &leader);
-    node_id asked = leader % 3 + 1;
+    node_id asked = node_after(leader, 3);
     struct arena arena;
     arena_init(&arena);
     char name[NODE_JOB_ID_BYTES];
@@ -386,7 +386,8 @@ START_TEST(a_node_can_stop_during_a_check)
     node_id leader;
     struct world *world = three(9, 0, &leader);
     char name[NODE_JOB_ID_BYTES];
-    world->machines[leader % 3 + 1].is_background_stalled = true;
+    node_id stalled_follower = node_after(leader, 3);
+    world->machines[stalled_follower].is_background_stalled = true;
     start_check(world, leader, name);
     world_run(world, 200);
     uint64_t began_ms = world->now_us / 1000;
@@ -409,7 +410,7 @@ START_TEST(checks_run_periodically)
     struct node_job job = job_of(world, leader, list[0].id, &arena);
     ck_assert_int_eq(job.state, NODE_JOB_DONE);
     ck_result(&job, 0, "ok");
-    node_id other = leader % 3 + 1; /* leads no slot */
+    node_id other = node_after(leader, 3); /* leads no slot */
     ck_assert_uint_eq(node_list_jobs(world_node(world, other), &arena, &list), 0);
     arena_done(&arena);
     world_free(world);
@@ -523,7 +524,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
 {
     node_id leader = 0;
     struct world *world = test_world(3, &leader);
-    node_id owner = leader % 3 + 1, other = owner % 3 + 1;
+    node_id owner = node_after(leader, 3), other = node_after(owner, 3);
     struct arena arena;
     arena_init(&arena);
     world->machines[owner].is_background_stalled = true;

@@ -91,7 +91,7 @@ START_TEST(a_job_is_proven_when_every_member_has_deleted)
     arena_init(&arena);
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id down = leader % 3 + 1;
+    node_id down = node_after(leader, 3);
     fill(world, leader);
     world_run(world, 1000);
     world_crash(world, down, MEMDISK_KEEP_ALL);
@@ -300,7 +300,8 @@ START_TEST(a_job_that_waits_for_a_member_becomes_overdue)
     node_id leader;
     struct world *world = test_world(3, &leader);
     ck_assert_int_eq(send_as(world, leader, "bob", "c"), OK);
-    world_stop(world, leader % 3 + 1);
+    node_id stopped_follower = node_after(leader, 3);
+    world_stop(world, stopped_follower);
     begin(world, leader, "bob", false);
     world_run(world, 3590000);
     for (int work = 0; work < NODE_WORKS; work++)
@@ -309,7 +310,7 @@ START_TEST(a_job_that_waits_for_a_member_becomes_overdue)
     struct node_overdue late = overdue_of(world, leader, NODE_WORK_JOB);
     ck_assert(late.ms > 5000 && late.ms < 15000 && late.slot == 0);
     ck_assert_str_eq(late.blocked_by, "replica_behind");
-    test_start(world, leader % 3 + 1);
+    test_start(world, stopped_follower);
     world_run(world, 20000);
     ck_assert_uint_eq(overdue_of(world, leader, NODE_WORK_JOB).ms, 0);
     world_free(world);
@@ -342,7 +343,8 @@ START_TEST(blocked_work_is_reported_until_it_is_done)
     options.node.delete_log_retention_ms = 60000;
     struct world *world = test_world_of(&options, &leader);
     ck_assert_int_eq(send_as(world, leader, "bob", "c"), OK);
-    world_stop(world, leader % 3 + 1);
+    node_id stopped_follower = node_after(leader, 3);
+    world_stop(world, stopped_follower);
     world->machines[leader].is_background_stalled = true;
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_delete("c", 1, 1), 2000), OK);
@@ -353,7 +355,7 @@ START_TEST(blocked_work_is_reported_until_it_is_done)
     ck_assert_uint_gt(overdue_of(world, leader, NODE_WORK_EXPIRY).ms, 3000000);
     ck_assert_str_eq(overdue_of(world, leader, NODE_WORK_DELETE_LOG).blocked_by, "replica_behind");
     world->machines[leader].is_background_stalled = false;
-    test_start(world, leader % 3 + 1);
+    test_start(world, stopped_follower);
     world_run(world, 60000);
     for (int work = 0; work < NODE_WORKS; work++)
         ck_assert_uint_eq(overdue_of(world, leader, (enum node_work)work).ms, 0);

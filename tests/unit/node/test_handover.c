@@ -46,7 +46,7 @@ START_TEST(calls_succeed_during_a_transfer)
     node_id leader = elected(world);
     for (int round = 0; round < 6; round++) {
         struct test_call transfer, sends[3], reads[3];
-        node_id to = leader % 3 + 1;
+        node_id to = node_after(leader, 3);
         ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
         for (node_id id = 1; id <= 3; id++) {
             ck_assert_int_eq(
@@ -71,7 +71,7 @@ END_TEST
 START_TEST(a_command_succeeds_in_the_turn_in_which_the_leader_steps_down)
 {
     struct world *world = world_of(1, 1, false);
-    node_id leader = elected(world), to = leader % 3 + 1;
+    node_id leader = elected(world), to = node_after(leader, 3);
     struct test_call transfer, send;
     ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
     machine_turn(&world->machines[leader]);
@@ -91,14 +91,15 @@ END_TEST
 START_TEST(a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known)
 {
     struct world *world = world_of(1, 1, false);
-    node_id leader = elected(world), to = leader % 3 + 1;
+    node_id leader = elected(world), to = node_after(leader, 3);
     struct test_call transfer, sends[3];
     bool is_sent[3] = {false};
     ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
     for (unsigned step = 0; step < 60; step++) {
         node_id id = step % 3 + 1;
-        (void)link_deliver(world, id % 3 + 1, id, -1, 100, false);
-        (void)link_deliver(world, (id + 1) % 3 + 1, id, -1, 100, false);
+        node_id first_peer = node_after(id, 3), second_peer = third_node(id, first_peer);
+        (void)link_deliver(world, first_peer, id, -1, 100, false);
+        (void)link_deliver(world, second_peer, id, -1, 100, false);
         struct raft_status status;
         raft_status(node_group_raft(world_node(world, id), 0), &status);
         if (status.leader == to && !is_sent[id - 1]) {
@@ -122,7 +123,7 @@ END_TEST
 START_TEST(a_command_succeeds_if_the_target_of_a_transfer_stops)
 {
     struct world *world = world_of(1, 1, false);
-    node_id leader = elected(world), to = leader % 3 + 1;
+    node_id leader = elected(world), to = node_after(leader, 3);
     struct test_call transfer, send;
     world->machines[to].is_paused = true;
     ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 2000), OK);
@@ -145,7 +146,7 @@ START_TEST(calls_succeed_while_the_leader_drains)
     node_id leader = elected(world);
     struct test_call send;
     node_drain(world_node(world, leader));
-    node_id other = leader % 3 + 1;
+    node_id other = node_after(leader, 3);
     ck_assert_int_eq(test_call_command(world, other, &send, 0, test_append("c", "x", NULL), 5000), OK);
     expect_ok(world, &send, 3000);
     ck_assert_uint_ne(world_leader(world, 0), leader);
@@ -217,7 +218,7 @@ START_TEST(a_call_at_an_old_leader_ends_soon_after_an_election)
 {
     struct world *world = world_of(4, 1, false);
     node_id leader = elected(world);
-    node_id asked = leader % 3 + 1, third = 6 - leader - asked;
+    node_id asked = node_after(leader, 3), third = third_node(leader, asked);
     world_cut(world, leader, third, true); /* it receives packets of `asked`, but cannot send to any other node */
     world_cut(world, third, leader, true);
     world_cut(world, leader, asked, true);
@@ -312,7 +313,7 @@ START_TEST(a_peer_that_answers_rarely_counts_as_up)
 {
     struct world *world = world_of(6, 1, false);
     node_id leader = elected(world);
-    node_id quiet = leader % 3 + 1;
+    node_id quiet = node_after(leader, 3);
     struct raft_status status;
     struct sparse sparse = {world, quiet};
     world_drop_if(world, drop_most, &sparse);
@@ -406,7 +407,8 @@ START_TEST(a_node_whose_reads_hang_is_no_successor)
 {
     for (unsigned i = 0; i < 4; i++) {
         struct world *world = world_of(23, 1, false);
-        node_id leader = elected(world), hung = (leader + i % 2) % 3 + 1, other = 6 - leader - hung;
+        node_id leader = elected(world), follower = node_after(leader, 3);
+        node_id hung = i % 2 == 0 ? follower : third_node(leader, follower), other = third_node(leader, hung);
         struct test_call call;
         struct node_background_job job = {
             .lane = NODE_BACKGROUND_READ, .run = do_nothing, .done = do_nothing, .forget = do_nothing};
@@ -513,7 +515,7 @@ START_TEST(the_answer_to_a_transfer_names_the_new_leader)
 {
     struct world *world = world_of(21, 1, false);
     node_id leader = elected(world);
-    node_id to = leader % 3 + 1, asker = to % 3 + 1;
+    node_id to = node_after(leader, 3), asker = node_after(to, 3);
     for (int round = 0; round < 2; round++) {
         struct test_call call;
         world_cut(world, to, asker, true);
@@ -526,8 +528,8 @@ START_TEST(the_answer_to_a_transfer_names_the_new_leader)
         world_cut(world, to, asker, false);
         world_run(world, 3000);
         leader = world_elect(world, 0);
-        to = leader % 3 + 1;
-        asker = to % 3 + 1;
+        to = node_after(leader, 3);
+        asker = node_after(to, 3);
     }
     world_free(world);
 }
@@ -557,7 +559,7 @@ START_TEST(every_node_counts_the_degraded_slots)
     options.has_handshakes = true; /* followers detect each other by their links */
     node_id leader;
     struct world *world = test_world_of(&options, &leader);
-    node_id gone = leader % 3 + 1, other = gone % 3 + 1;
+    node_id gone = node_after(leader, 3), other = node_after(gone, 3);
     for (slot_id slot = 0; slot < 6; slot++) {
         struct test_call call;
         ck_assert_uint_ne(world_elect(world, slot), 0);
@@ -652,7 +654,7 @@ END_TEST
 static node_id stop_in_handover(struct world *world, struct test_call *call)
 {
     struct node_slot view = {0};
-    node_id from = world_leader(world, 0), third = 6 - from - hand_over(world, 0, 0, call);
+    node_id from = world_leader(world, 0), to = hand_over(world, 0, 0, call), third = third_node(from, to);
     for (int step = 0; step < 400 && !view.in_handover; step++) {
         world_run(world, 5);
         ck_assert(node_get_slot(world_node(world, third), 0, &view));
@@ -666,7 +668,7 @@ START_TEST(a_majority_that_is_lost_in_a_handover_is_reported_at_once)
     struct test_call call;
     struct world *world = linked_world(3, 1, 300);
     node_id third = stop_in_handover(world, &call);
-    for (node_id id = third % 3 + 1; id != third; id = id % 3 + 1) {
+    for (node_id id = node_after(third, 3); id != third; id = node_after(id, 3)) {
         world_crash(world, id, MEMDISK_KEEP_ALL);
         world_report_gone(world, id);
     }
@@ -681,7 +683,7 @@ START_TEST(a_handover_that_does_not_end_is_an_outage)
     struct test_call call;
     struct world *world = linked_world(3, 1, 300);
     node_id third = stop_in_handover(world, &call);
-    for (node_id id = third % 3 + 1; id != third; id = id % 3 + 1)
+    for (node_id id = node_after(third, 3); id != third; id = node_after(id, 3))
         world->machines[id].is_disk_stalled = true;
     world->machines[third].is_disk_stalled = true;
     world_run(world, 5100);
@@ -703,7 +705,8 @@ START_TEST(a_leader_that_dies_soon_after_a_handover_is_missed_at_once)
     world_report_gone(world, to);
     world_run(world, 100);
     ck_assert_uint_eq(world_leader(world, 0), 0);
-    ck_assert(!is_serving(world, to % 3 + 1));
+    node_id survivor = node_after(to, 3);
+    ck_assert(!is_serving(world, survivor));
     world_free(world);
 }
 END_TEST

@@ -487,7 +487,7 @@ static void set_replicas(struct world *world, uint8_t count)
 START_TEST(fewer_replicas_drop_those_of_a_node_that_is_down)
 {
     struct world *world = member_world(5, 5, 1);
-    node_id down = (node_id)_i, next = down % 5 + 1;
+    node_id down = (node_id)_i, next = node_after(down, 5);
     set_replicas(world, 5);
     world_crash(world, down, MEMDISK_KEEP_ALL);
     world_run(world, 10000);

@@ -47,7 +47,7 @@ static struct world *installing_world(node_id *ret_leader, node_id *ret_away)
     for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
     node_id leader = *ret_leader = world_elect(world, 0);
-    node_id away = *ret_away = leader % 3 + 1;
+    node_id away = *ret_away = node_after(leader, 3);
     send_many(world, leader, 60);
     delete_range(world, leader, 2, 30);
     world_run(world, 2000);
@@ -193,7 +193,7 @@ START_TEST(another_member_answers_when_the_leader_is_unreachable)
 {
     node_id leader, away;
     struct world *world = installing_world(&leader, &away);
-    node_id other = 6 - leader - away;
+    node_id other = third_node(leader, away);
     struct msg_query query = page_query();
     struct test_call call;
     world_cut(world, away, leader, true);
@@ -295,7 +295,7 @@ START_TEST(invalid_requests_of_a_peer_are_refused)
     node_id leader;
     struct world *world = test_world(3, &leader);
     struct node *node = world_node(world, leader);
-    node_id other = leader % 3 + 1;
+    node_id other = node_after(leader, 3);
     struct msg_query query = page_query();
     struct buf body = BUF_INIT;
     buf_put_u8(&body, NODE_LINEARIZABLE);
@@ -339,7 +339,7 @@ START_TEST(a_read_follows_a_change_of_leader)
 {
     node_id leader, away;
     struct world *world = installing_world(&leader, &away);
-    node_id other = 6 - leader - away;
+    node_id other = third_node(leader, away);
     struct msg_query query = page_query();
     struct test_call call, transfer;
     world->machines[leader].is_background_stalled = true;

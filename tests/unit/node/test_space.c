@@ -342,7 +342,8 @@ START_TEST(one_full_voter_of_two_is_enough_to_refuse)
     struct world *world = world_of(2, 7);
     node_id leader = world_elect(world, 0);
     ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
-    fill(world, leader == 1 ? 2 : 1);
+    node_id follower = node_after(leader, 2);
+    fill(world, follower);
     ck_assert_int_eq(command_err(world, leader, test_append("c", "y", NULL)), ERR_DISK_FULL);
     ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), OK);
     ck_assert_int_eq(delete_until_refused(world, leader), ERR_DISK_FULL);

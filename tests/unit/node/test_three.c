@@ -13,11 +13,6 @@
 
 Suite *suite_three(void);
 
-static node_id other_than(node_id id)
-{
-    return id % 3 + 1;
-}
-
 static void expect_equal(struct world *world)
 {
     struct msg_slot_state first = test_state(world, 1);
@@ -64,7 +59,7 @@ START_TEST(shared_entries_leave_memory)
     world_run(world, 1000);
     for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_eq(tail_bytes(world, id), 0);
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     world_cut(world, leader, follower, true);
     (void)test_send(world, leader, "y");
     world_run(world, 200);
@@ -95,7 +90,7 @@ START_TEST(forwarded_calls_carry_their_request_id)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     FILE *file = tmpfile();
     ck_assert_ptr_nonnull(file);
     log_set_fd(fileno(file));
@@ -187,7 +182,7 @@ START_TEST(invalid_commands_of_a_peer_are_refused)
     for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
         struct call_request request = {
             .id = 1000 + i, .kind = CALL_COMMAND, .hops = 1, .deadline_ms = 1000, .body = bodies[i]};
-        node_receive_request(world_node(world, leader), other_than(leader), &request);
+        node_receive_request(world_node(world, leader), node_after(leader, 3), &request);
         world_run(world, 50);
         ck_assert_uint_eq(test_state(world, leader).applied_index, applied);
     }
@@ -204,7 +199,7 @@ START_TEST(a_follower_reads_and_forwards_commands)
     node_id leader;
     struct world *world = test_world(3, &leader);
     (void)test_send(world, leader, "x");
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, follower, &call, 0, NODE_LINEARIZABLE, 0, 2000), OK);
     test_wait(world, &call, 1000);
@@ -262,7 +257,7 @@ START_TEST(old_entries_for_a_late_peer_come_from_the_disk)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id down = other_than(leader);
+    node_id down = node_after(leader, 3);
     world_crash(world, down, 0);
     static char payload[20001];
     memset(payload, 'x', 20000);
@@ -271,7 +266,7 @@ START_TEST(old_entries_for_a_late_peer_come_from_the_disk)
     /* A restart empties the cache of recent entries, so the entries that the peer needs come
      * from the store. */
     world_run(world, 2000);
-    node_id third = 6 - leader - down;
+    node_id third = third_node(leader, down);
     world_crash(world, leader, 0);
     world_crash(world, third, 0);
     for (node_id id = 1; id <= 3; id++)
@@ -379,7 +374,7 @@ START_TEST(a_follower_that_is_cut_off_serves_only_local_reads)
     struct world *world = test_world(3, &leader);
     (void)test_send(world, leader, "x");
     world_run(world, 1000);
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     world_cut(world, follower, 0, true);
     world_cut(world, 0, follower, true);
     world_run(world, 1000);
@@ -427,7 +422,7 @@ START_TEST(a_node_that_heard_no_leader_serves_no_local_read)
     (void)test_send(world, leader, "x");
     world_run(world, 1000);
     ck_assert_uint_eq(staleness(world, leader), 0);
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     ck_assert_uint_le(staleness(world, follower), 700); /* two heartbeats */
     world_crash(world, follower, 0);
     world_cut(world, follower, 0, true);
@@ -467,7 +462,7 @@ START_TEST(a_read_with_min_index_waits_for_that_write)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id follower = other_than(leader);
+    node_id follower = node_after(leader, 3);
     world_cut(world, leader, follower, true);
     (void)test_send(world, leader, "x");
     uint64_t index = test_state(world, leader).applied_index;
@@ -529,7 +524,7 @@ START_TEST(an_operator_transfers_a_leadership)
     struct world *world = test_world(3, &leader);
     (void)test_send(world, leader, "x");
     struct test_call call;
-    node_id to = other_than(leader);
+    node_id to = node_after(leader, 3);
     ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, to, 3000), OK);
     test_wait(world, &call, 3000);
     ck_assert_int_eq(call.call.err, OK);
@@ -550,7 +545,7 @@ START_TEST(a_node_that_returns_learns_the_leader_at_once)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id away = other_than(leader);
+    node_id away = node_after(leader, 3);
     for (int i = 0; i < 3; i++) { /* at different times between two heartbeats */
         world_crash(world, away, MEMDISK_KEEP_ALL);
         world_run(world, 1000);
@@ -585,7 +580,7 @@ START_TEST(a_peer_gets_a_copy_instead_of_a_damaged_entry)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id behind = other_than(leader);
+    node_id behind = node_after(leader, 3);
     world_run(world, 3000);
     world_crash(world, behind, MEMDISK_KEEP_ALL);
     for (int i = 0; i < 5; i++)
@@ -610,7 +605,7 @@ START_TEST(a_node_with_a_damaged_log_has_no_vote)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    node_id lossy = other_than(leader), third = 6 - leader - lossy;
+    node_id lossy = node_after(leader, 3), third = third_node(leader, lossy);
     world_run(world, 3000);
     world->machines[lossy].is_disk_stalled = true;
     for (int i = 0; i < 10; i++)
