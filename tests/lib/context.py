@@ -61,12 +61,12 @@ class Context:
         self.clusters.append(holder)
         return node
 
-    def load(self, cluster, kinds, **options):
+    def load(self, cluster, **options):
+        """Starts a Load, as in load(cluster, senders=2, deleters=3, rate=100)."""
         made = Load(
             options.pop("nodes", cluster.nodes),
             self.history,
             f"{self.seed}/{self.loads_made}",
-            kinds,
             slot_count=cluster.slot_count,
             name=f"load{self.loads_made}",
             **options,

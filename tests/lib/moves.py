@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Driver W8: moves replicas during a test. A thread drains one node after the other and then ends the
+"""Moves replicas during a test. A thread drains one node after the other and then ends the
 draining, so the slots of the node are copied to others and later back."""
 import http.client
 import random

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Driver W5: reads the tail of a channel (Server-Sent Events) and continues at another node whenever the
+"""Reads the tail of a channel (Server-Sent Events) and continues at another node whenever the
 stream ends, using only Last-Event-ID. judge() compares what it received with the witness.
 
 A stream may end in the middle of an event. Only events that end with an empty line count.

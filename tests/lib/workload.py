@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Drivers: threads that act as clients until stop(). A seed selects what they do.
 
-  W1 appends (single, batches, some with expected_last_seq), page reads, and W3: reads of a channel's counters
-  W2 W1 and deletes of every form, some as dry runs
-  W6 sends that are retried with their client_msg_no, through other nodes, also after deletes
-  W7 channels that are deleted and used again
+  senders   append (single, batches, some with expected_last_seq), and read pages and a channel's counters
+  deleters  do the same, and also delete in every form, sometimes as a dry run
+  retriers  repeat sends with their client_msg_no, through other nodes, also after deletes
+  clearers  delete all messages of a channel, and use it again
 
 The seed fixes the requests of a driver, but not their timing. The same seed therefore does not always
 repeat a failure.
@@ -40,21 +40,20 @@ class Shared:
 
 
 class Driver(threading.Thread):
-    def __init__(self, load, name, seed, kind):
+    def __init__(self, load, name, seed, step):
         super().__init__(name=name, daemon=True)
-        self.load, self.kind = load, kind
+        self.load, self.step = load, step
         self.random = random.Random(seed)
         self.client = Client(load.history, name, load.shared.slot_count)
         self.attempts = 0
         self.problem = None
-        self.pending = []  # W6: (channel, sender, number, seq) that may be retried
+        self.pending = []  # of a retrier: (channel, sender, number, seq) that may be retried
 
     def run(self):
-        step = {"W1": self.step_log, "W2": self.step_delete, "W6": self.step_retry, "W7": self.step_churn}[self.kind]
         try:
             while not self.load.stopping.is_set():
                 begun = time.monotonic()
-                step()
+                self.step(self)
                 pause = self.load.interval * self.random.uniform(0.5, 1.5)
                 self.load.stopping.wait(max(0.0, pause - (time.monotonic() - begun)))
         except Exception as problem:
@@ -87,7 +86,7 @@ class Driver(threading.Thread):
         self.attempts += 1
         return f"{self.client.name}/d{self.attempts}"
 
-    # ---- W1, W2 ----------------------------------------------------------------------------------
+    # ---- senders and deleters --------------------------------------------------------------------
     def step_log(self):
         channel, dice = self.channel(), self.random.random()
         if dice < 0.55:
@@ -169,7 +168,7 @@ class Driver(threading.Thread):
             ),
         )
 
-    # ---- W6 --------------------------------------------------------------------------------------
+    # ---- retriers --------------------------------------------------------------------------------
     def step_retry(self):
         if self.pending and self.random.random() < 0.6:
             channel, sender, number, seq = self.random.choice(self.pending)
@@ -189,7 +188,7 @@ class Driver(threading.Thread):
     def send_again(self, channel, sender, number):
         self.saw(channel, self.client.append(self.node(), channel, number, sender))
 
-    # ---- W7 --------------------------------------------------------------------------------------
+    # ---- clearers --------------------------------------------------------------------------------
     def step_churn(self):
         channel = self.channel()
         for _ in range(self.random.randint(1, 6)):
@@ -199,20 +198,30 @@ class Driver(threading.Thread):
         self.read(channel)
 
 
-class Load:
-    """A running set of drivers. `kinds`: number of drivers of each kind, as in {"W1": 2, "W2": 4}."""
+# For each workload: the step that its drivers repeat, and its part of their seeds. Changing that part changes the
+# requests of every seed.
+WORKLOADS = {
+    "senders": (Driver.step_log, "W1"),
+    "deleters": (Driver.step_delete, "W2"),
+    "retriers": (Driver.step_retry, "W6"),
+    "clearers": (Driver.step_churn, "W7"),
+}
 
-    def __init__(self, nodes, history, seed, kinds, rate=300, channels=10, slot_count=4, name="c", pinned=None):
+
+class Load:
+    """A running set of drivers. `counts`: the number of drivers of each workload, as in senders=2, deleters=4."""
+
+    def __init__(self, nodes, history, seed, rate=300, channels=10, slot_count=4, name="c", pinned=None, **counts):
         self.nodes, self.history, self.pinned = nodes, history, pinned
         self.stopping = threading.Event()
-        count = sum(kinds.values())
-        self.interval = count / rate
+        self.interval = sum(counts.values()) / rate
         self.seconds_back = 5.0
         self.shared = Shared([(2, f"{name}-room-{i}") for i in range(channels)], slot_count)
         self.drivers = []
-        for kind, number in sorted(kinds.items()):
-            for i in range(number):
-                self.drivers.append(Driver(self, f"{name}{kind}.{i}", f"{seed}/{kind}/{i}", kind))
+        for workload, count in counts.items():
+            step, salt = WORKLOADS[workload]
+            for i in range(count):
+                self.drivers.append(Driver(self, f"{name}-{workload}.{i}", f"{seed}/{salt}/{i}", step))
 
     def start(self):
         for driver in self.drivers:

@@ -75,7 +75,7 @@ def gives_up(context, cluster, node):
 def run(context):
     cluster = context.cluster(3).start()
     overwritten(context, cluster)
-    context.load(cluster, {"W1": 1, "W2": 2}, rate=80)
+    context.load(cluster, senders=1, deleters=2, rate=80)
     first_starts(context, cluster)
     gives_up(context, cluster, context.random.choice(cluster.nodes))
     context.note(f"aborted at {len(PLACES)} places")

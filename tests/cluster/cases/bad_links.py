@@ -30,7 +30,7 @@ def resident_kib(node):
 def run(context):
     cluster = context.cluster(3, proxied=True).start()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 3, "W2": 3}, rate=250)
+    context.load(cluster, senders=3, deleters=3, rate=250)
     end, turns, links = time.monotonic() + context.seconds, 0, list(cluster.proxy.ports)
     while time.monotonic() < end:
         rules = RULES[turns % len(RULES)]

@@ -44,7 +44,7 @@ def run(context):
         return min(first_index(cluster, n, slot) for n in cluster.nodes[:2]) > max(before, gone["log_index"])
 
     wait_until(compacted, 60, "the log entry of the delete is removed", pause=0.01)
-    context.load(cluster, {"W1": 2, "W2": 2}, rate=100)
+    context.load(cluster, senders=2, deleters=2, rate=100)
     time.sleep(context.seconds / 8)
     third.start().wait_ready()
     reads = []

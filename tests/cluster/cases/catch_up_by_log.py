@@ -18,7 +18,7 @@ def run(context):
     client, third = context.client(cluster), cluster.node(3)
     for i in range(25):
         client.must_batch(cluster.nodes[i % 3], CHANNEL, 10)
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=250)
+    context.load(cluster, senders=2, deleters=3, rate=250)
     time.sleep(1)
     third.kill()
     for node in cluster.others(third):  # both know the new leader, so the delete does not go to the killed one

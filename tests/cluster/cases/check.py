@@ -38,7 +38,7 @@ def check_all(node, down=()):
 
 def run(context):
     cluster = context.cluster(3).start()
-    context.load(cluster, {"W1": 2, "W2": 2}, rate=200)
+    context.load(cluster, senders=2, deleters=2, rate=200)
     time.sleep(context.seconds / 5)
     for node in cluster.nodes:
         items = check_all(node)

@@ -169,7 +169,7 @@ def run(context):
     disturbed = one_lying(cluster, preloads)
     # From now on a majority can be an hour ahead, and messages then expire an hour early. The jumps must not add up.
     set_age(cluster, YOUNG, "90m")
-    context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=150)
+    context.load(cluster, senders=2, deleters=3, retriers=1, rate=150)
     time.sleep(2)
     rounds, jumps = lying(context, preloads)
     sent = long_sleep(context, cluster, clients)

@@ -130,7 +130,7 @@ def one_round(context, cluster, copies, old):
     fate = start_damaged(third, title)
     for node in cluster.nodes[:2]:
         node.wait_ready(30)
-    context.load(cluster, {"W1": 1, "W2": 3}, rate=120)
+    context.load(cluster, senders=1, deleters=3, rate=120)
     time.sleep(ROUND_S)
     check_all_replicas(cluster.node(1))
     if fate == "ran" and not third.is_running():
@@ -146,7 +146,7 @@ def one_round(context, cluster, copies, old):
 def run(context):
     cluster = context.cluster(3, settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}).start()
     third = cluster.node(3)
-    load = context.load(cluster, {"W1": 3, "W2": 2}, rate=300)
+    load = context.load(cluster, senders=3, deleters=2, rate=300)
     time.sleep(4)
     third.kill()
     old = third.data_dir + "-old"

@@ -115,7 +115,7 @@ def beside_a_transfer(context):
     behind = Behind(context, cluster).fill()
     third = behind.third
     behind.leave().miss(full=True)
-    load = context.load(cluster, {"W1": 4}, rate=120, nodes=behind.staying)
+    load = context.load(cluster, senders=4, rate=120, nodes=behind.staying)
     time.sleep(2)
     begun = len(context.history.records)
     time.sleep(seconds)

@@ -82,7 +82,7 @@ def run(context):
     disk = faults.SmallDisk(context, node.data_dir, 120)
     node.start().wait_ready()
     client = context.client(cluster)
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=200)
+    load = context.load(cluster, senders=2, deleters=3, rate=200)
     time.sleep(1)
     channels = load.shared.channels
     below_the_soft_mark(context, cluster, client, node, disk, channels)

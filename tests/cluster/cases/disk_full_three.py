@@ -72,7 +72,7 @@ def run(context):
     cluster.start()
     client = context.client(cluster)
     wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, 15, "the first send succeeds")
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=120)
+    context.load(cluster, senders=2, deleters=3, rate=120)
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 3 or time.monotonic() < end:
         one_round(context, cluster, client, disks, ("follower", "leader", "all")[rounds % 3])

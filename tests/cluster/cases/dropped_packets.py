@@ -90,7 +90,7 @@ def run(context):
     net = Network(context, cluster)
     cluster.start()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 1, "W2": 3}, rate=150)
+    context.load(cluster, senders=1, deleters=3, rate=150)
     end, slowest, done = time.monotonic() + context.seconds, 0.0, []
     ways = context.random.sample(WAYS, len(WAYS))
     while time.monotonic() < end:

@@ -76,7 +76,7 @@ def run(context):
     cluster, node = context.single(settings=SETTINGS)
     node.start().wait_ready()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 2, "W2": 2, "W6": 1}, rate=300)
+    context.load(cluster, senders=2, deleters=2, retriers=1, rate=300)
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 3 or time.monotonic() < end:
         what = ("log", "table", "folder")[rounds % 3]

@@ -94,7 +94,7 @@ def take_faults_as_unknown(context):
 def run(context):
     cluster = context.cluster(3, settings=SETTINGS).start()
     fill(context, cluster)
-    load = context.load(cluster, {"W1": 2, "W2": 1}, rate=60)
+    load = context.load(cluster, senders=2, deleters=1, rate=60)
     met = {"transfer": 0, "check": 0, "compaction": 0}
     end = time.monotonic() + context.seconds
     for what in itertools.cycle(met):

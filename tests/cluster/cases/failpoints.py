@@ -82,7 +82,7 @@ def one_case(context, cluster, behind, case):
                 break
     if kind == "collect":
         collect(context, cluster, behind)
-    load = context.load(cluster, {"W1": 1, "W2": 3}, rate=120)
+    load = context.load(cluster, senders=1, deleters=3, rate=120)
     behind.third.start(fail=text if role == "third" else None)
     armed = [behind.third] if role == "third" else behind.staying
     end = time.monotonic() + 12
@@ -123,7 +123,7 @@ def expect_sound(nodes, text):
 
 def between_batches(context, cluster, behind):
     """Node 3 is killed after some batch of rows, several times. Each batch must have whole commands."""
-    load = context.load(cluster, {"W1": 1, "W2": 3}, rate=120)
+    load = context.load(cluster, senders=1, deleters=3, rate=120)
     for _ in range(BATCHES):
         behind.third.kill()
         behind.third.start(fail=f"store.wrote:abort:{context.random.randint(5, 80)}")

@@ -43,7 +43,7 @@ def roam(copy, nodes, choices, stopping, problems):
 
 
 def with_kills(context, cluster):
-    load = context.load(cluster, {"W1": 2, "W2": 2}, rate=150, channels=8)
+    load = context.load(cluster, senders=2, deleters=2, rate=150, channels=8)
     copies, stopping, problems = [Copy(), Copy("slots=0-2,7&"), Copy("slots=3-6&")], threading.Event(), []
     threads = [
         threading.Thread(

@@ -76,7 +76,7 @@ def wait_purged(cluster, client, slot):
 
 def run(context):
     cluster = context.cluster(5, slot_count=SLOTS).start()
-    load = context.load(cluster, {"W1": 2, "W2": 2, "W6": 1}, rate=50)
+    load = context.load(cluster, senders=2, deleters=2, retriers=1, rate=50)
     client = context.client(cluster)
     wait_ready(cluster.nodes)
 

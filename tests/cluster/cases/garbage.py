@@ -46,7 +46,7 @@ def flip_bits(context, cluster):
 def run(context):
     cluster = context.cluster(3, proxied=True).start()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=250)
+    context.load(cluster, senders=2, deleters=3, rate=250)
     time.sleep(1)
     before = garbage(cluster)
     for _ in context.repeat(lambda: garbage(cluster) > before, "a link is dropped for damage"):

@@ -49,7 +49,7 @@ def expect_whole_links(cluster, net):
 def one_round(context, cluster, net, behind, full):
     """Returns the number of half-open connections and the seconds until node 3 was up to date."""
     behind.leave().miss(full=full)
-    load = context.load(cluster, {"W1": 1, "W2": 3}, rate=60)
+    load = context.load(cluster, senders=1, deleters=3, rate=60)
     net.limit(behind.third.id, RATE)
     behind.third.start().wait_ready(60)
     left = 0

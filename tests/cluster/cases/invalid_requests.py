@@ -55,7 +55,7 @@ def without_quorum(cluster):
 def run(context):
     cluster = context.cluster(3, settings=SLOW).start()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 1, "W2": 2}, rate=80)
+    context.load(cluster, senders=1, deleters=2, rate=80)
     for i in range(60):  # enough data for a change to take a while at 64 KiB/s
         client.batch(cluster.nodes[i % 3], (2, f"bulk-{i % 8}"), 60, True)
     wait_until(lambda: (placement(cluster.nodes[0]) or {}).get("revision"), 20, "the table is written")

@@ -10,7 +10,7 @@ BALANCES = True
 
 def run(context):
     cluster = context.cluster(3).start()
-    context.load(cluster, {"W1": 2, "W2": 3, "W6": 1, "W7": 1}, rate=300)
+    context.load(cluster, senders=2, deleters=3, retriers=1, clearers=1, rate=300)
     end, rounds, slowest = time.monotonic() + context.seconds, 0, 0.0
     while rounds < 2 or time.monotonic() < end:
         time.sleep(context.random.uniform(0.5, 2.5))

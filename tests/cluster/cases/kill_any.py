@@ -16,8 +16,8 @@ def sends(context):
 
 def run(context):
     cluster = context.cluster(3).start()
-    context.load(cluster, {"W1": 2, "W2": 4}, rate=300)
-    context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4)
+    context.load(cluster, senders=2, deleters=4, rate=300)
+    context.load(cluster, retriers=2, clearers=1, rate=80, channels=4)
     end, kills = time.monotonic() + context.seconds, 0
     while time.monotonic() < end or sends(context) <= context.seconds * 5:  # a slow machine needs longer
         expect(time.monotonic() < end + PATIENCE, f"only {sends(context)} sends succeeded")

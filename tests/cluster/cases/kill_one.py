@@ -27,8 +27,8 @@ def check_digests(node, round_number):
 def run(context):
     cluster, node = context.single()
     node.start().wait_ready()
-    context.load(cluster, {"W1": 3, "W2": 3}, rate=450)
-    context.load(cluster, {"W6": 2, "W7": 1}, rate=100, channels=4)
+    context.load(cluster, senders=3, deleters=3, rate=450)
+    context.load(cluster, retriers=2, clearers=1, rate=100, channels=4)
     rounds = context.rounds or max(2, int(context.seconds / SECONDS_A_ROUND))
     slowest = 0.0
     for i in range(rounds):

@@ -43,7 +43,7 @@ def run(context):
     client = context.client(cluster)
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 2 or time.monotonic() < end:
-        context.load(cluster, {"W1": 2, "W2": 1}, rate=200)
+        context.load(cluster, senders=2, deleters=1, rate=200)
         time.sleep(0.5)
         one_round(context, cluster, client)
         context.loads.pop().stop()

@@ -50,7 +50,7 @@ def one_round(context, cluster, behind, full, moving=False):
     other = next(n for n in cluster.holders(slot) if n not in (sender, third))
     cluster.proxy.fault(sender.id, third.id, delay=HELD_SECONDS)
     cut_the_front(behind, slot)
-    load = context.load(cluster, {"W2": 2, "W7": 1}, rate=80, nodes=behind.staying)
+    load = context.load(cluster, deleters=2, clearers=1, rate=80, nodes=behind.staying)
     bystanders = [n for n in behind.staying if n not in (sender, other)]
     # A request to node 3 would wait for the held link, and the link would be lost before the leader changes.
     moves = Moves(cluster, context.seed, bystanders, through=behind.staying) if moving else None

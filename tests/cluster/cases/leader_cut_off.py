@@ -55,7 +55,7 @@ def run(context):
     client = context.client(cluster)
     for _ in range(10):
         client.batch(cluster.node(1), CHANNEL, 10, False)
-    context.load(cluster, {"W1": 1, "W2": 4}, rate=200)
+    context.load(cluster, senders=1, deleters=4, rate=200)
     end, number, statuses, slowest = time.monotonic() + context.seconds, 0, [], 0
     while number == 0 or time.monotonic() < end:
         spent, status = one_round(context, cluster, client, number)

@@ -28,7 +28,7 @@ def is_even(cluster):
 def run(context):
     cluster = context.cluster(3, slot_count=SLOTS).start()
     first = seconds_until(lambda: is_even(cluster), 40, "leaders are balanced after the start")
-    context.load(cluster, {"W1": 2, "W2": 2}, rate=150)
+    context.load(cluster, senders=2, deleters=2, rate=150)
     away = context.random.choice(cluster.nodes[1:])
     away.kill()
     spent = seconds_until(

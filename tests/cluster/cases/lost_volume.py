@@ -42,7 +42,7 @@ def run(context):
     cluster.start([third, first, second])
     client = context.client(cluster)
     client.must_append(second, (2, "kept"))
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=50, nodes=[second, third])
+    load = context.load(cluster, senders=2, deleters=3, rate=50, nodes=[second, third])
 
     cluster.lead(0, first)
     first.kill()

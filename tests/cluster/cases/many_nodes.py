@@ -25,7 +25,7 @@ class Life:
         self.cluster = context.cluster(
             count, slot_count=SLOTS, proxied=True, settings=SETTINGS, spares=range(count + 1, count + 1 + SPARES)
         ).start()
-        self.load = context.load(self.cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=120)
+        self.load = context.load(self.cluster, senders=2, deleters=3, retriers=1, rate=120)
         self.told, self.gone = {}, []
 
     def nodes(self):

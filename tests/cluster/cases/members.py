@@ -83,7 +83,7 @@ def run(context):
         slot_count=8,
         settings={"cluster": {"raft_log_retention": {"keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}},
     ).start()
-    load = context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=150)
+    load = context.load(cluster, senders=2, deleters=3, retriers=1, rate=150)
     time.sleep(context.seconds / 8)
     joiners = [make_joiner(context, cluster, 4), make_joiner(context, cluster, 5)]
     slots = join_at_once(context, cluster, joiners)

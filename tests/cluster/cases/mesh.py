@@ -94,7 +94,7 @@ def one_net(cluster, client, shape, shuffled):
 def run(context):
     cluster = context.cluster(5, slot_count=4, proxied=True, settings={"cluster": {"replica_count": 5}}).start()
     client = context.client(cluster, timeout=2)
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=120)
+    context.load(cluster, senders=2, deleters=3, rate=120)
     shapes = [bridge, ring, star, halves, holes]
     context.random.shuffle(shapes)
     slowest, calmest, done = 0.0, 0, 0

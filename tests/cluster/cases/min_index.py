@@ -16,7 +16,7 @@ def run(context):
     cluster = context.cluster(3, proxied=True).start()
     writer = context.client(cluster, "writer")
     sessions = [context.client(cluster, f"session{node.id}") for node in cluster.nodes]
-    context.load(cluster, {"W1": 1, "W2": 3}, rate=150)
+    context.load(cluster, senders=1, deleters=3, rate=150)
     slot = hist.slot_of(CHANNEL[1], cluster.slot_count)
     end, reads, waited = time.monotonic() + context.seconds, 0, 0.0
     while reads <= 20 or time.monotonic() < end:

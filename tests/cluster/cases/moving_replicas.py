@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Deleted messages do not return while replicas move between four nodes (driver W8). Covers nodes that were
+"""Deleted messages do not return while replicas move between four nodes. Covers nodes that were
 down (log kept, log removed, delete log removed, members changed), leaders with deletes of the same shape,
 and late chunks. Slots of the absent node are moved to others and later back."""
 import time
@@ -41,7 +41,7 @@ def is_asked(node):
 def one_return(context, cluster, behind, logs):
     """Node 3 is down during deletes and moves, the logs are removed, and it returns during more moves."""
     behind.leave()
-    load = context.load(cluster, {"W2": 2}, rate=60, nodes=behind.staying)
+    load = context.load(cluster, deleters=2, rate=60, nodes=behind.staying)
     moves = Moves(cluster, f"{context.seed}/{logs}/away")
     behind.miss_deletes()
     time.sleep(AWAY_S)

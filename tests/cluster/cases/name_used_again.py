@@ -16,7 +16,7 @@ def one_round(context, cluster, behind, full):
     lasts = {c: behind.client.batch(behind.staying[0], c, 40, True)["seqs"][-1] for c in behind.channels}
     cluster.settle()
     behind.leave()
-    load = context.load(cluster, {"W7": 3, "W2": 1}, rate=120, nodes=behind.staying)
+    load = context.load(cluster, clearers=3, deleters=1, rate=120, nodes=behind.staying)
     time.sleep(1)
     load.stop()
     context.loads.remove(load)

@@ -85,7 +85,7 @@ def run(context):
     )
     preload = Preload(node)
     counts = calls_of_a_start(node, preload)
-    load = context.load(cluster, {"W1": 4, "W2": 2}, rate=250)
+    load = context.load(cluster, senders=4, deleters=2, rate=250)
     fates, end = {}, time.monotonic() + context.seconds
     while time.monotonic() < end:
         kind = context.random.choice(KINDS)

@@ -59,8 +59,8 @@ def run(context):
     cluster, node = context.single()
     node.start().wait_ready()
     loads = [
-        context.load(cluster, {"W1": 2, "W2": 3}, rate=350),
-        context.load(cluster, {"W6": 2, "W7": 1}, rate=100, channels=4),
+        context.load(cluster, senders=2, deleters=3, rate=350),
+        context.load(cluster, retriers=2, clearers=1, rate=100, channels=4),
     ]
     time.sleep(context.seconds)
     check_metrics(context, cluster, loads)

@@ -80,7 +80,7 @@ def one_way(cluster, client, a, b, back=False):
 def run(context):
     cluster = context.cluster(3, proxied=True).start()
     client = context.client(cluster)
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
+    context.load(cluster, senders=2, deleters=3, rate=150)
     faults = [("alone", node) for node in cluster.nodes]
     faults += [("one way", pair) for pair in itertools.permutations((1, 2, 3), 2)]
     faults += [("both ways", (*pair, True)) for pair in itertools.combinations((1, 2, 3), 2)]

@@ -45,7 +45,7 @@ def one_round(context, cluster, clients, number):
 def run(context):
     cluster = context.cluster(3).start()
     clients = [context.client(cluster, f"reader{i}") for i in range(READERS + 1)]
-    context.load(cluster, {"W1": 2, "W2": 3}, rate=200)
+    context.load(cluster, senders=2, deleters=3, rate=200)
     end, number, slowest = time.monotonic() + context.seconds, 0, 0.0
     while number < 2 or time.monotonic() < end:
         slowest = max(slowest, one_round(context, cluster, clients, number))

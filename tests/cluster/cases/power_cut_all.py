@@ -38,7 +38,7 @@ def run(context):
     cluster = context.cluster(3, settings=SETTINGS)
     disks = {n.id: faults.PowerDisk(context, n.data_dir) for n in cluster.nodes}
     cluster.start()
-    context.load(cluster, {"W1": 4, "W2": 2, "W6": 1}, rate=300)
+    context.load(cluster, senders=4, deleters=2, retriers=1, rate=300)
     rounds, slowest, compacted = context.rounds or max(2, int(context.seconds / SECONDS_A_ROUND)), 0.0, 0
     for _ in range(rounds):
         compacted += compact_for(context, cluster, context.random.uniform(0.5, 2.5))

@@ -41,7 +41,7 @@ def cut_at(context, cluster, behind, disks, name):
         behind.miss(full=context.random.random() < 0.5)
     nth = 1 if is_install or name.startswith("store") else context.random.randint(1, 60)
     third.start(fail=f"{name}:sleep=20000:{nth}")
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
+    load = context.load(cluster, senders=2, deleters=3, rate=150)
 
     def there():
         if name.startswith("compact"):

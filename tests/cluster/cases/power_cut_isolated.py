@@ -19,7 +19,7 @@ def one_round(context, cluster, disks, client):
     cluster.proxy.split([alone.id], [cut.id, gone.id])
     channel = (2, f"isolated-{gone.boot}-{cut.boot}")
     wait_until(lambda: client.append(gone, channel)["status"] == 201, 20, "two of three nodes accept sends")
-    load = context.load(cluster, {"W1": 3, "W2": 3}, rate=250, nodes=[cut, gone])
+    load = context.load(cluster, senders=3, deleters=3, rate=250, nodes=[cut, gone])
     time.sleep(context.random.uniform(1, 3))
     faults.power_cut([cut], disks)
     gone.kill()  # the only other node that has all data

@@ -29,7 +29,7 @@ def run(context):
     cluster = context.cluster(3, settings=SETTINGS)
     disks = {n.id: faults.PowerDisk(context, n.data_dir) for n in cluster.nodes}
     cluster.start()
-    context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=250)
+    context.load(cluster, senders=2, deleters=3, retriers=1, rate=250)
     rounds = context.rounds or max(2, int(context.seconds / SECONDS_A_ROUND))
     for i in range(rounds):
         time.sleep(context.random.uniform(0.5, 2.5))

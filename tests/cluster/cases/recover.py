@@ -50,7 +50,7 @@ def run(context):
     stale.kill()  # so node 1 has everything that is acknowledged from now on
     deleted_at = time.time()
     served(survivor, "DELETE", SECRET + "/1")
-    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=250, nodes=[survivor, lost])
+    load = context.load(cluster, senders=2, deleters=4, rate=250, nodes=[survivor, lost])
     time.sleep(context.seconds / 2)
     into = os.path.join(context.directory, "refused")
     lethed("restore", "--from", survivor.data_dir, "--data-dir", into, "--yes", code=1, text="is using")

@@ -24,7 +24,7 @@ def code_of(node):
 def run(context):
     cluster = context.cluster(3).start()
     client = context.client(cluster)
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
+    load = context.load(cluster, senders=2, deleters=3, rate=150)
     time.sleep(context.seconds / 3)
     third = cluster.node(3)
     third.kill()

@@ -14,7 +14,7 @@ SECONDS = 20
 
 def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
+    load = context.load(cluster, senders=2, deleters=3, rate=150)
     time.sleep(context.seconds / 3)
     wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE, "the member table is stored")
     third = cluster.node(3)

@@ -98,7 +98,7 @@ def run(context):
     planted = {
         name: context.random.randbytes(12).hex() for name in ("early", "late", "edited", "text", "user", "room", "kept")
     }
-    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=150)
+    load = context.load(cluster, senders=2, deleters=4, rate=150)
     for number, name in enumerate(("early", "late", "edited", "kept")):
         send(node, "planted", planted[name], str(number))
     send(node, "planted", planted["text"], "4", from_uid=planted["user"])

@@ -70,7 +70,7 @@ def one_round(context, cluster, client, number):
 def run(context):
     cluster = context.cluster(3).start()
     client = context.client(cluster)
-    context.load(cluster, {"W6": 4}, rate=150, channels=4)
+    context.load(cluster, retriers=4, rate=150, channels=4)
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 2 or time.monotonic() < end:
         rounds += 1

@@ -70,7 +70,7 @@ def forgets_alone(cluster, client):
 def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     client, third = context.client(cluster), cluster.node(3)
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=200)
+    load = context.load(cluster, senders=2, deleters=3, rate=200)
     time.sleep(2)
     third.stop()
     old, real = third.data_dir + "-old", third.data_dir + "-real"

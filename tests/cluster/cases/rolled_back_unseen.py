@@ -26,7 +26,7 @@ def restart_others(cluster):
 def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     client, third = context.client(cluster), cluster.node(3)
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=200)
+    load = context.load(cluster, senders=2, deleters=3, rate=200)
     time.sleep(1)
     third.stop()
     old = third.data_dir + "-old"

@@ -53,7 +53,7 @@ def restart(cluster, node, history):
 def run(context):
     cluster = context.cluster(3).start()
     client = context.client(cluster)
-    load = context.load(cluster, {"W1": 4, "W2": 3, "W6": 1}, rate=300)
+    load = context.load(cluster, senders=4, deleters=3, retriers=1, rate=300)
     end, rounds, slowest = time.monotonic() + context.seconds, 0, 0.0
     while rounds == 0 or time.monotonic() < end:
         for node in cluster.nodes:

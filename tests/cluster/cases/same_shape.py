@@ -95,7 +95,7 @@ def run(context):
     channels = [(2, f"shape-{i}") for i in range(4)]
     slowest, olds = 0.0, []
     for number in range(ROUNDS):
-        load = context.load(cluster, {"W2": 2}, rate=60)
+        load = context.load(cluster, deleters=2, rate=60)
         time.sleep(0.5)
         load.stop()
         context.loads.remove(load)

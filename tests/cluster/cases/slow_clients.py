@@ -149,7 +149,7 @@ def run(context):
     cluster = context.cluster(3).start()
     client = context.client(cluster)
     fill(client, cluster)
-    load = context.load(cluster, {"W1": 3, "W2": 2}, rate=120)
+    load = context.load(cluster, senders=3, deleters=2, rate=120)
     time.sleep(max(4.0, context.seconds / 6))
     before = {node.id: measure(node) for node in cluster.nodes}
     quiet = load_figures(list(context.history.records))

@@ -27,7 +27,7 @@ def answers(node):
 def run(context):
     cluster, node = context.single()
     node.start().wait_ready()
-    context.load(cluster, {"W1": 4, "W2": 4}, rate=200)
+    context.load(cluster, senders=4, deleters=4, rate=200)
     time.sleep(1)
     slow = faults.Strace(node, "fdatasync,fsync:delay_enter=300000")
     context.undo.append(slow.close)

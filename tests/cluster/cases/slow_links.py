@@ -59,7 +59,7 @@ def come_back(context, cluster, net, behind, how, full):
     behind.miss(full=full)
     way = Return(cluster, behind)
     how(net, behind.third.id)
-    load = context.load(cluster, {"W1": 1, "W2": 2}, rate=25)
+    load = context.load(cluster, senders=1, deleters=2, rate=25)
     behind.third.start().wait_ready(60)
     if how is HOPELESS:
         end = time.monotonic() + HOPELESS_S

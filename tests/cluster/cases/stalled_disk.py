@@ -14,7 +14,7 @@ CHANNEL = (2, "stall")
 def run(context):
     cluster = context.cluster(3).start()
     client = context.client(cluster)
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
+    load = context.load(cluster, senders=2, deleters=3, rate=150)
     end, rounds, slowest = time.monotonic() + context.seconds, 0, 0.0
     while rounds == 0 or time.monotonic() < end:
         slot = client.append(cluster.node(1), CHANNEL)["slot"]

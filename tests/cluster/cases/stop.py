@@ -13,7 +13,7 @@ SECONDS = 60
 def run(context):
     cluster, node = context.single(settings={"node": {"stop_timeout": "1h"}})
     node.start().wait_ready()
-    context.load(cluster, {"W1": 6, "W2": 6, "W6": 2}, rate=1500)
+    context.load(cluster, senders=6, deleters=6, retriers=2, rate=1500)
     end, slowest, in_flight = time.monotonic() + context.seconds, 0.0, 0
     while time.monotonic() < end or in_flight == 0:
         expect(time.monotonic() < end + PATIENCE, "no call was ever in flight: the test has no effect")

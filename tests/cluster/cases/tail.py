@@ -49,7 +49,7 @@ def have_moved(tails):
 
 def run(context):
     cluster = context.cluster(3).start()
-    load = context.load(cluster, {"W1": 2, "W2": 3}, rate=250, channels=CHANNELS)
+    load = context.load(cluster, senders=2, deleters=3, rate=250, channels=CHANNELS)
     tails = [
         Tail(cluster.nodes, channel, random.Random(f"{context.seed}/{channel}/{i}"), cluster.nodes[i])
         for channel in load.shared.channels

@@ -44,8 +44,8 @@ def run(context):
     cluster.settle()
     retry(lambda: check_views(cluster), PATIENCE, "every node sees all others up")
     loads = [
-        context.load(cluster, {"W1": 2, "W2": 4}, rate=300),
-        context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4),
+        context.load(cluster, senders=2, deleters=4, rate=300),
+        context.load(cluster, retriers=2, clearers=1, rate=80, channels=4),
     ]
     time.sleep(context.seconds)
     check_metrics(context, cluster, loads)

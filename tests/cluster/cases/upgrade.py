@@ -163,7 +163,7 @@ def run(context):
             raise Skip(f"no {program}: make cluster-tools")
     unknown_command(context)
     cluster = context.cluster(3).start()
-    load = context.load(cluster, {"W1": 2, "W2": 3, "W6": 1}, rate=120)
+    load = context.load(cluster, senders=2, deleters=3, retriers=1, rate=120)
     time.sleep(2)
     old = told(cluster.nodes[0])
     wait_until(lambda: in_force(cluster) > 0, 20, "the cluster reports its feature level")

@@ -186,7 +186,7 @@ def check_rows(context, dumped, user, job):
 def run(context):
     cluster = context.cluster(3).start()
     behind = Behind(context, cluster).fill(3)
-    load = context.load(cluster, {"W1": 1}, rate=30)
+    load = context.load(cluster, senders=1, rate=30)
     over = threading.Event()
     senders = [Sender(context, cluster, load.shared.channels, number, over) for number in range(SENDERS)]
     for sender in senders:
