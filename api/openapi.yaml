@@ -20,7 +20,8 @@ info:
     HTTP, and a request line and headers of more than 22 KiB together. It closes the connection, usually after a page
     of text/html without `X-Request-Id`, with the status 400, 413, 414, 431, 501 or 505. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
-    `traceparent` is ignored.
+    `traceparent` is ignored. Operations on the insides of a cluster have `x-stability: unstable`, and may change before
+    version 1.0. All others only get additions.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -662,10 +663,10 @@ paths:
         default:
           $ref: '#/components/responses/Error'
     delete:
-      operationId: deleteChannel
+      operationId: clearChannel
       tags:
       - deletes
-      summary: Deletes all current messages of a channel. `last_seq` does not change.
+      summary: Deletes all current messages of a channel. The channel stays in lists, and `last_seq` does not change.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -815,7 +816,7 @@ paths:
                   status: 200
                   position: AcN0kxq2P1dE8hJ7W-QBX2m0a1c
                   last_seq: 95
-                  unread: 85
+                  unread_count: 85
                   deleted: []
                   messages:
                   - message_seq: 95
@@ -1002,8 +1003,8 @@ paths:
               schema:
                 $ref: '#/components/schemas/SelectedCounts'
               example:
-                messages: 12
-                channels: 1
+                message_count: 12
+                channel_count: 1
                 bytes: 4567
                 example_channels:
                 - channel_type: 2
@@ -1093,8 +1094,8 @@ paths:
                 $ref: '#/components/schemas/SelectedCounts'
               example:
                 dry_run: true
-                messages: 12
-                channels: 1
+                message_count: 12
+                channel_count: 1
                 bytes: 4567
                 example_channels:
                 - channel_type: 2
@@ -1116,7 +1117,7 @@ paths:
                 id: delete-0123456789abcdef
         default:
           $ref: '#/components/responses/Error'
-  /v1/users/{from_uid}/block:
+  /v1/blocks/{from_uid}:
     delete:
       operationId: unblockUser
       tags:
@@ -1494,9 +1495,11 @@ paths:
   /v1/slots:
     get:
       operationId: listSlots
+      x-stability: unstable
       tags:
       - cluster
       summary: Lists all slots.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1516,9 +1519,11 @@ paths:
   /v1/slots/{slot}:
     get:
       operationId: getSlot
+      x-stability: unstable
       tags:
       - cluster
       summary: Returns one slot.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -1541,9 +1546,11 @@ paths:
   /v1/slots/{slot}/local:
     get:
       operationId: getLocalSlot
+      x-stability: unstable
       tags:
       - cluster
       summary: Returns one slot from this node's own state. `digest` and `applied_index` belong to the same state.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -1566,10 +1573,13 @@ paths:
   /v1/admin/slots/{slot}:transfer-leader:
     post:
       operationId: transferLeader
+      x-stability: unstable
       tags:
       - admin
       summary: Transfers the leadership of a slot. The reply is sent when the new leader has been elected.
-      description: The reply is 409 if the node is down, or cannot lead the slot.
+      description: >-
+        The reply is 409 if the node is down, or cannot lead the slot.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -1604,6 +1614,7 @@ paths:
         Streams new messages, edits and deletes of a channel, until the client disconnects or the node stops.
       description: >-
         The format is server-sent events, unless `Accept` asks for `application/x-ndjson`.
+        A generated client may wait for the end of the reply: see `docs/reference/api.md`.
         Begins at `position`, after `after_seq`, or now. Only a position also brings the deletes of messages that the
         client has already, however old it is. Messages come in the order of their
         seqs. A delete can come before older messages, but never before a message that it deletes. The first read is
@@ -1665,6 +1676,7 @@ paths:
         Streams the messages, edits and deletes of all channels that match, until the client disconnects or the node stops.
       description: >-
         The format is lines of JSON, unless `Accept` asks for `text/event-stream`.
+        A generated client may wait for the end of the reply: see `docs/reference/api.md`.
         A client that applies the events in their order has the same messages as the cluster, however old its cursor
         was.
         Events come at least once: store a message in place of any with the same channel and seq. The messages of a
@@ -1800,7 +1812,7 @@ paths:
               max_bytes: 1073741824
       responses:
         '200':
-          description: The new limits. With `dry_run` they are not set, and `messages` says how many would go now.
+          description: The new limits. With `dry_run` they are not set, and `message_count` says how many would go now.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -1882,9 +1894,11 @@ paths:
   /v1/admin/leaders:balance:
     post:
       operationId: balanceLeaders
+      x-stability: unstable
       tags:
       - admin
       summary: Distributes the leadership of slots evenly over the available nodes, or returns only the plan.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1912,9 +1926,11 @@ paths:
   /v1/admin/log:compact:
     post:
       operationId: compactAllLogs
+      x-stability: unstable
       tags:
       - admin
-      summary: Compacts the logs of all slots.
+      summary: Removes applied entries from the Raft logs of all slots, or of one.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -1942,9 +1958,11 @@ paths:
   /v1/admin/slots/{slot}:full-sync:
     post:
       operationId: startFullSync
+      x-stability: unstable
       tags:
       - admin
       summary: Starts a full copy of a slot to one node.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -1973,11 +1991,14 @@ paths:
   /v1/admin/delete-log:collect:
     post:
       operationId: collectDeleteLog
+      x-stability: unstable
       tags:
       - admin
-      summary: >-
-        Removes old delete records that every replica has applied. With `force_floor`, also removes records
-        that a replica still lacks; that replica then needs a full copy.
+      summary: Removes the delete records that are older than `delete_log.retention_days`, if every replica has applied them.
+      description: >-
+        `force_floor` removes all records, however new they are, so the list of deletes loses them. A replica that still lacks
+        some then needs a full copy.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2007,12 +2028,14 @@ paths:
   /v1/admin/checks:
     post:
       operationId: startCheck
+      x-stability: unstable
       tags:
       - admin
       summary: >-
         Starts a consistency check of one slot or of all slots. Every replica recomputes its digest from the
         stored data at the same log index. The job has one result per slot and replica. A replica that differs
         from the majority is taken out of service and replaced by a full copy.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2039,19 +2062,19 @@ paths:
                 $ref: '#/components/schemas/JobAccepted'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/snapshot:
+  /v1/admin/backup:
     get:
-      operationId: getSnapshot
+      operationId: getBackup
       tags:
       - admin
       summary: Returns a full or a differential backup, for `lethed restore`.
       description: >-
-        The token needs the role `admin`, and `read` for all channels. The snapshot has every write and delete that was
+        The token needs the role `admin`, and `read` for all channels. The backup has every write and delete that was
         acknowledged before the request, and no deleted message. Without `slot`, the node must hold all slots (409 otherwise).
         `lethectl backup` works with any cluster, and continues if a node fails. If a slot cannot be read after the reply has
         begun, the connection is closed before the end of the body. `lethectl backup verify` checks a saved reply.
       parameters:
-      - name: since
+      - name: since_index
         in: query
         description: >-
           Makes the backup differential: it has only the messages that were stored or edited after this log index. Give the
@@ -2064,37 +2087,16 @@ paths:
         example: 1
       - name: slot
         in: query
-        description: Only this slot; 503 if the node does not hold it. The replies for all slots, requested and joined in order, are a snapshot.
+        description: Only this slot; 503 if the node does not hold it. The replies for all slots, requested and joined in order, are a backup.
         schema:
           type: integer
           minimum: 0
           maximum: 4095
         example: 0
-      - name: saved
-        in: query
-        description: >-
-          Returns nothing, and records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`. The value
-          is the `identity` of the cluster in that backup (409 for another one). `slot` and `since` are ignored.
-          `lethectl backup --file` and `lethectl backup record` send this.
-        schema:
-          type: string
-          maxLength: 16
-      - name: full
-        in: query
-        description: The saved backup is a full one, so it also counts for `last_full_backup`. Needs `saved`.
-        schema:
-          type: boolean
       - $ref: '#/components/parameters/pretty'
       responses:
-        '204':
-          description: With `saved`, the time was recorded.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
         '200':
-          description: The snapshot. It is not encrypted.
+          description: The backup. It is not encrypted.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -2107,16 +2109,46 @@ paths:
                 format: binary
         default:
           $ref: '#/components/responses/Error'
+  /v1/admin/backup:confirm:
+    post:
+      operationId: confirmBackup
+      tags:
+      - admin
+      summary: Records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`.
+      description: >-
+        The token needs the same roles as for the backup. The reply is 409 if the backup is of another cluster.
+        `lethectl backup --file` and `lethectl backup record` send this request.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupConfirmation'
+      responses:
+        '204':
+          description: The time was recorded.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/admin/compactions:
     post:
       operationId: startCompaction
+      x-stability: unstable
       tags:
       - admin
-      summary: >-
-        Starts to rewrite the SST files with rows of one family or of all, one after the other, which removes the
-        data of deleted messages from disk. By default this concerns the node that receives the request. The
-        job has one item per family, with its size before and after, and can be cancelled between two
-        families.
+      summary: Starts to rewrite the tables of one family of rows, or of all, to free the space of deleted rows.
+      description: >-
+        A compaction is no erasure: the Raft log still has the text of deleted messages, and only a purge removes it
+        from all files. To get one now, delete with `erase`.
+        By default the job runs on the node that receives the request. It has one item per family, with its size before
+        and after, and can be cancelled between two families.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2186,7 +2218,7 @@ paths:
       description: >-
         Jobs that delete messages come in pages. A token for some channels sees those that it has begun. For `admin`, the first
         page also has the last nine changes of the cluster's nodes, and the checks and compactions of each node, which are lost
-        when it restarts. A page can have fewer jobs than `limit`, or none, although `more` is true.
+        when it restarts. `limit` does not count these. A page can have fewer jobs than `limit`, or none, although `more` is true.
       parameters:
       - name: state
         in: query
@@ -2287,12 +2319,14 @@ paths:
   /v1/admin/nodes:
     post:
       operationId: addNode
+      x-stability: unstable
       tags:
       - admin
       summary: >-
         Adds a node, or replaces one. Start the new node first, with an empty data directory and with the nodes
         of the cluster in its `cluster.members`. The request fails with 409 if the new node is not configured
         correctly.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2331,54 +2365,14 @@ paths:
                 $ref: '#/components/schemas/Placement'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/nodes/{node_id}:promote:
-    post:
-      operationId: promoteNode
-      tags:
-      - admin
-      summary: Promotes a learner to a voting node that holds its share of the slots.
-      parameters:
-      - $ref: '#/components/parameters/node_id'
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              $ref: '#/components/schemas/DryRunRequest'
-      responses:
-        '200':
-          description: The plan. Nothing was changed.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Placement'
-        '202':
-          description: The change was stored. `Location` has its job, which reports when the change is complete.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            Location:
-              $ref: '#/components/headers/JobLocation'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Placement'
-        default:
-          $ref: '#/components/responses/Error'
   /v1/admin/nodes/{node_id}:drain:
     post:
       operationId: drainNode
+      x-stability: unstable
       tags:
       - admin
       summary: 'Drains a node: its leaderships move to other nodes, and its replicas as far as others can hold them.'
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/node_id'
       - $ref: '#/components/parameters/pretty'
@@ -2418,9 +2412,11 @@ paths:
   /v1/admin/nodes/{node_id}:undrain:
     post:
       operationId: undrainNode
+      x-stability: unstable
       tags:
       - admin
       summary: Ends a drain. The node receives its share of the slots again.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/node_id'
       - $ref: '#/components/parameters/pretty'
@@ -2460,11 +2456,13 @@ paths:
   /v1/admin/nodes/{node_id}:
     delete:
       operationId: removeNode
+      x-stability: unstable
       tags:
       - admin
       summary: >-
         Removes a node permanently. Its replicas move to other nodes first. Its id and its data directory can
         never be used again. The node may be down.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/node_id'
       - $ref: '#/components/parameters/dry_run'
@@ -2499,9 +2497,11 @@ paths:
   /v1/admin/placement:
     get:
       operationId: getPlacement
+      x-stability: unstable
       tags:
       - admin
       summary: Returns which nodes hold each slot, which ones should, and how many moves remain.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -2520,11 +2520,13 @@ paths:
           $ref: '#/components/responses/Error'
     post:
       operationId: placeSlots
+      x-stability: unstable
       tags:
       - admin
       summary: >-
         Moves slots so that they are spread evenly over nodes and zones. With `dry_run`, returns only the plan. Use this
         after the zones of nodes have changed, or to change the number of replicas.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2563,12 +2565,14 @@ paths:
   /v1/admin/upgrade:finalize:
     post:
       operationId: finalizeUpgrade
+      x-stability: unstable
       tags:
       - admin
       summary: >-
         Completes an upgrade. The cluster then uses the features of the new version, and nodes with an older
         version are refused. The reply is 409 while a node runs an older version, and if there is nothing to
         finalize. For a node that is down, its last known version counts.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2607,9 +2611,11 @@ paths:
   /v1/admin/config:
     get:
       operationId: getConfig
+      x-stability: unstable
       tags:
       - admin
       summary: Returns the effective configuration and the source of each value. Secrets are hidden.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -2629,6 +2635,7 @@ paths:
   /v1/alarms:
     get:
       operationId: listAlarms
+      x-stability: unstable
       tags:
       - admin
       summary: Lists the alarms of all nodes.
@@ -2637,6 +2644,7 @@ paths:
         `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late, for each node.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -2656,11 +2664,13 @@ paths:
   /v1/alarms/{alarm_id}:clear:
     post:
       operationId: clearAlarm
+      x-stability: unstable
       tags:
       - admin
       summary: Clears an alarm whose cause is gone.
       description: >-
         Any node passes the request to the node of the alarm. The reply is 409 while the cause remains.
+        This operation may change before version 1.0.
       parameters:
       - name: alarm_id
         in: path
@@ -3154,7 +3164,7 @@ components:
       - config_pending
       - ignored
       - starting
-      - draining
+      - stopping
       - node_removed
       - new_data_directory
       - old_data_directory
@@ -3210,7 +3220,7 @@ components:
         config_pending: '503: a membership change is in progress'
         ignored: '503: the operation does not apply in this state'
         starting: '503: this node is starting'
-        draining: '503: this node is stopping'
+        stopping: '503: this node is stopping'
         node_removed: '503: this node was removed from the cluster'
         new_data_directory: '503: the cluster knows this node with a different data directory'
         old_data_directory: '503: this node''s data directory is an outdated copy'
@@ -3287,7 +3297,7 @@ components:
             duplicate, however long ago that was; for a deleted one, `message_id`, `timestamp` and `log_index` are 0. If
             it has another message or is skipped, this message and the later ones of its channel get 409. So do they
             if it is deleted, and `timestamp` is after that of every message that the channel has had.
-            A message of a blocked user becomes a hole: its result is `deleted`, but no duplicate.
+            A message of a blocked user becomes a hole: its result is `is_deleted`, but no duplicate.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
         version:
@@ -3328,13 +3338,13 @@ components:
     NewHole:
       type: object
       description: >-
-        Seqs that have no messages, in an import. It has either `deleted` or `skipped`, and needs the role `delete` too.
+        Seqs that have no messages, in an import. It has either `deleted_range` or `skipped_range`, and needs the role `delete` too.
         It continues its channel like a message with `message_seq`, and never removes a message (409). The result has
         its last seq.
       properties:
-        deleted:
+        deleted_range:
           $ref: '#/components/schemas/SeqRange'
-        skipped:
+        skipped_range:
           $ref: '#/components/schemas/SeqRange'
         timestamp:
           type: integer
@@ -3377,7 +3387,7 @@ components:
           format: int64
         duplicate:
           type: boolean
-        deleted:
+        is_deleted:
           type: boolean
           description: The send is a duplicate of a message that has been deleted. Nothing was stored.
         slot:
@@ -3503,7 +3513,7 @@ components:
                   format: int64
                 duplicate:
                   type: boolean
-                deleted:
+                is_deleted:
                   type: boolean
                 slot:
                   type: integer
@@ -3537,16 +3547,16 @@ components:
               - code
               - title
               - detail
-        ok:
+        ok_count:
           type: integer
           format: int64
-        failed:
+        failed_count:
           type: integer
           format: int64
       required:
       - results
-      - ok
-      - failed
+      - ok_count
+      - failed_count
     Message:
       type: object
       properties:
@@ -3724,7 +3734,7 @@ components:
                 type: integer
                 format: int64
                 minimum: 0
-                description: '`unread` counts the messages after this seq. The default is 0.'
+                description: '`unread_count` counts the messages after this seq. The default is 0.'
     SyncResult:
       type: object
       required:
@@ -3765,14 +3775,14 @@ components:
         last_seq:
           type: integer
           format: int64
-        unread:
+        unread_count:
           type: integer
           format: int64
           description: The number of messages after `read_seq` that are not deleted. A number below 1,000 is always exact.
         unread_is_lower_bound:
           type: boolean
           description: >-
-            Present and true if more messages are unread than `unread` says. The count stops when it has passed 1,000
+            Present and true if more messages are unread than `unread_count` says. The count stops when it has passed 1,000
             separate ranges of deleted messages.
         deleted:
           type: array
@@ -3999,7 +4009,7 @@ components:
         deleted_count:
           type: integer
           format: int64
-        already_deleted:
+        already_deleted_count:
           type: integer
           format: int64
         purged_everywhere:
@@ -4030,25 +4040,18 @@ components:
           - integer
           - 'null'
           format: int64
-        replicas:
-          description: >-
-            The nodes that are known to have applied the delete, and the others that have a replica. `GET
-            /v1/deletes/{delete_id}` asks the leader again.
-          type: object
-          properties:
-            applied:
-              type: array
-              items:
-                type: integer
-                format: int64
-            pending:
-              type: array
-              items:
-                type: integer
-                format: int64
-          required:
-          - applied
-          - pending
+        applied_nodes:
+          description: The nodes that are known to have applied the delete. `GET /v1/deletes/{delete_id}` asks the leader again.
+          type: array
+          items:
+            type: integer
+            format: int64
+        pending_nodes:
+          description: The other nodes that have a replica.
+          type: array
+          items:
+            type: integer
+            format: int64
       required:
       - delete_id
       - delete_ids
@@ -4058,7 +4061,7 @@ components:
       - end_seq
       - ranges
       - deleted_count
-      - already_deleted
+      - already_deleted_count
       - purged_everywhere
       - first_seq
       - last_seq
@@ -4067,8 +4070,9 @@ components:
       - log_index
       - deleted_at
       example: {delete_id: 7-913, delete_ids: [7-913], channel_type: 2, channel_id: room-1, start_seq: 2, end_seq: 2,
-        ranges: [{start_seq: 2, end_seq: 2}], deleted_count: 1, already_deleted: 0, purged_everywhere: false, first_seq: 1,
-        last_seq: 7, dry_run: false, slot: 7, log_index: 913, deleted_at: 1767225600000, replicas: {applied: [1, 2], pending: [3]}}
+        ranges: [{start_seq: 2, end_seq: 2}], deleted_count: 1, already_deleted_count: 0, purged_everywhere: false, first_seq: 1,
+        last_seq: 7, dry_run: false, slot: 7, log_index: 913, deleted_at: 1767225600000, applied_nodes: [1, 2],
+        pending_nodes: [3]}
     DeleteStatus:
       type: object
       properties:
@@ -4303,7 +4307,7 @@ components:
         deleted_count:
           type: integer
           format: int64
-        already_deleted:
+        already_deleted_count:
           type: integer
           format: int64
         erase:
@@ -4398,10 +4402,10 @@ components:
           type: string
         http_address:
           type: string
-        slots:
+        slot_count:
           type: integer
           format: int64
-        leaders:
+        leader_count:
           type: integer
           format: int64
         version:
@@ -4421,8 +4425,6 @@ components:
           - 'null'
           format: int64
           description: null if this node has not been connected to the other one since its start
-        learner:
-          type: boolean
         leaving:
           type: boolean
         zone:
@@ -4454,8 +4456,8 @@ components:
       - state
       - address
       - http_address
-      - slots
-      - leaders
+      - slot_count
+      - leader_count
       - version
       - last_contact_ms
     DryRunRequest:
@@ -4488,9 +4490,6 @@ components:
           type: string
           minLength: 0
           maxLength: 64
-        learner:
-          type: boolean
-          description: The node holds all slots but does not vote until it is promoted.
         replaces:
           type: integer
           minimum: 1
@@ -4510,7 +4509,7 @@ components:
         replica_count:
           type: integer
           format: int64
-        replicas_up:
+        up_replica_count:
           type: integer
           format: int64
           description: Replicas on nodes that are up, after the change, in the slot that has the fewest.
@@ -4526,18 +4525,13 @@ components:
           type: integer
           format: int64
           description: level in use; no node may run a version with a lower one
-        slots:
-          type: object
-          properties:
-            total:
-              type: integer
-              format: int64
-            settled:
-              type: integer
-              format: int64
-          required:
-          - total
-          - settled
+        slot_count:
+          type: integer
+          format: int64
+        settled_slot_count:
+          type: integer
+          format: int64
+          description: The slots that are held by exactly the nodes that should hold them.
         nodes:
           type: array
           items:
@@ -4552,27 +4546,23 @@ components:
                 type: string
                 enum:
                 - active
-                - learner
                 - draining
                 - leaving
-              learner:
-                type: boolean
               zone:
                 type: string
-              slots_before:
+              old_slot_count:
                 type: integer
                 format: int64
-              slots_after:
+              new_slot_count:
                 type: integer
                 format: int64
             required:
             - id
             - name
             - state
-            - learner
             - zone
-            - slots_before
-            - slots_after
+            - old_slot_count
+            - new_slot_count
         moves:
           type: array
           items:
@@ -4581,37 +4571,41 @@ components:
               slot:
                 type: integer
                 format: int64
-              from:
+              from_nodes:
                 type: array
                 items:
                   type: integer
                   format: int64
-              to:
+              to_nodes:
                 type: array
                 items:
                   type: integer
                   format: int64
             required:
             - slot
-            - from
-            - to
+            - from_nodes
+            - to_nodes
       required:
       - revision
       - replica_count
       - done
-      - slots
+      - slot_count
+      - settled_slot_count
       - nodes
       - moves
     Cluster:
       type: object
       properties:
-        cluster_id:
+        cluster_name:
           type: string
-        identity:
+          description: The option `cluster.name`.
+        cluster_id:
           type:
           - string
           - 'null'
-          description: 16 random hex digits, new after a restore. Certificates have them. null until the cluster has begun.
+          description: >-
+            16 random hex digits, new after a restore. A certificate of erasure has them as `cluster` of its `delete` or `job`.
+            null until the cluster has begun.
           example: 0123456789abcdef
         replica_count:
           type: integer
@@ -4621,19 +4615,19 @@ components:
         copies:
           type: object
           properties:
-            up:
+            up_count:
               type: integer
               format: int64
               description: Voting replicas on nodes that are up, in the slot that has the fewest.
-            wanted:
+            wanted_count:
               type: integer
               format: int64
               description: >-
                 `replica_count`, or the number of nodes if that is lower. Nodes of `cluster.members` count before they have
                 joined.
           required:
-          - up
-          - wanted
+          - up_count
+          - wanted_count
         last_backup:
           type:
           - object
@@ -4668,23 +4662,16 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Node'
-        slots:
-          type: object
-          properties:
-            total:
-              type: integer
-              format: int64
-            with_leader:
-              type: integer
-              format: int64
-              description: Includes slots whose leadership is being handed over.
-            degraded:
-              type: integer
-              format: int64
-          required:
-          - total
-          - with_leader
-          - degraded
+        slot_count:
+          type: integer
+          format: int64
+        led_slot_count:
+          type: integer
+          format: int64
+          description: The slots that have a leader, or whose leadership is being handed over.
+        degraded_slot_count:
+          type: integer
+          format: int64
         feature_level:
           type: integer
           format: int64
@@ -4697,9 +4684,11 @@ components:
         unreachable:
           $ref: '#/components/schemas/Unreachable'
       required:
-      - cluster_id
+      - cluster_name
       - nodes
-      - slots
+      - slot_count
+      - led_slot_count
+      - degraded_slot_count
       - version
     Slot:
       type: object
@@ -4756,7 +4745,7 @@ components:
           - 'null'
           format: int64
           description: null if the store cannot be read
-        channels:
+        channel_count:
           type:
           - integer
           - 'null'
@@ -4827,7 +4816,7 @@ components:
                 - delta
                 - full
                 - down
-              lag:
+              lag_count:
                 type:
                 - integer
                 - 'null'
@@ -4853,7 +4842,7 @@ components:
                   bytes:
                     type: integer
                     format: int64
-                  rows:
+                  row_count:
                     type: integer
                     format: int64
                   total_bytes:
@@ -4871,7 +4860,7 @@ components:
             - match_index
             - applied_index
             - state
-            - lag
+            - lag_count
       required:
       - slot
       - leader
@@ -4885,7 +4874,7 @@ components:
       - delete_log_floor
       - delete_log_count
       - digest
-      - channels
+      - channel_count
       - replicas
     Slots:
       type: object
@@ -4941,13 +4930,13 @@ components:
             - slot
             - from
             - to
-        before:
+        leaders_before:
           type: object
           description: number of leaderships by node id
           additionalProperties:
             type: integer
             format: int64
-        after:
+        leaders_after:
           type: object
           description: number of leaderships by node id, as planned or as achieved
           additionalProperties:
@@ -4956,8 +4945,8 @@ components:
       required:
       - dry_run
       - moves
-      - before
-      - after
+      - leaders_before
+      - leaders_after
     CompactRequest:
       type: object
       properties:
@@ -4971,7 +4960,7 @@ components:
           format: int64
           minimum: 1
           maximum: 9223372036854775807
-          description: last log index to remove; null means as far as possible
+          description: last log index to remove; absent means as far as possible
         keep:
           type: integer
           format: int64
@@ -5034,6 +5023,17 @@ components:
           format: int64
           minimum: 0
           description: absent means all slots
+    BackupConfirmation:
+      type: object
+      properties:
+        cluster_id:
+          type: string
+          description: The id of the cluster in the backup, as `lethectl backup verify -o json` shows it.
+        full:
+          type: boolean
+          description: The backup is a full one, so it also counts for `last_full_backup`.
+      required:
+      - cluster_id
     CompactionRequest:
       type: object
       properties:
@@ -5070,7 +5070,7 @@ components:
             Only for a job that deletes messages. false: the job and the purge come after this reply, also with `erase`.
             `GET /v1/jobs/{id}?wait_for=purged` waits for both. null if the request was `repeated`.
           example: false
-        matching_messages:
+        matching_message_count:
           type:
           - integer
           - 'null'
@@ -5096,7 +5096,6 @@ components:
           - compaction
           - add_node
           - replace_node
-          - promote_node
           - drain_node
           - undrain_node
           - remove_node
@@ -5143,17 +5142,17 @@ components:
           items:
             type: string
           description: for a job that deletes the messages of several users, until it has ended
-        messages:
+        message_count:
           type: integer
           format: int64
           description: >-
             for a delete job: the number of messages deleted so far. A held job that is older than
             `delete_log.retention_days` counts only the slots in which it has left something
-        held_messages:
+        held_message_count:
           type: integer
           format: int64
           description: 'for a delete job: the selected messages that it has left because of a legal hold'
-        deletes:
+        delete_count:
           type: integer
           format: int64
           description: 'for a delete job: the number of its records in the delete log'
@@ -5162,7 +5161,7 @@ components:
           description: 'for a delete job: who asked for it'
         reason:
           type: string
-        before:
+        before_timestamp:
           type: integer
           format: int64
           description: only messages from before this time are deleted, in milliseconds since 1970
@@ -5226,7 +5225,7 @@ components:
         detail:
           type: string
           description: why the job failed or what it is waiting for
-        items_count:
+        item_count:
           type: integer
           format: int64
       required:
@@ -5241,7 +5240,7 @@ components:
       - created_at
       - started_at
       - ended_at
-      - items_count
+      - item_count
     Jobs:
       type: object
       properties:
@@ -5273,7 +5272,7 @@ components:
       - $ref: '#/components/schemas/JobSummary'
       - type: object
         properties:
-          items_left_out:
+          left_out_count:
             type: integer
             format: int64
           items:
@@ -5332,7 +5331,7 @@ components:
               - slot
               - nodes
         required:
-        - items_left_out
+        - left_out_count
         - items
     CollectRequest:
       type: object
@@ -5360,7 +5359,7 @@ components:
               floor_after:
                 type: integer
                 format: int64
-              removed:
+              removed_count:
                 type: integer
                 format: int64
               held_by:
@@ -5372,7 +5371,7 @@ components:
             - slot
             - floor_before
             - floor_after
-            - removed
+            - removed_count
             - held_by
         failed:
           $ref: '#/components/schemas/FailedSlots'
@@ -5440,7 +5439,10 @@ components:
           type: integer
           format: int64
         blocked_by:
-          type: string
+          type: array
+          description: What the work waits for. `running` if it waits for nothing.
+          items:
+            type: string
       required:
       - id
       - work
@@ -5487,7 +5489,7 @@ components:
           type: integer
           format: int64
           description: how often the cause was seen
-        slots:
+        diverged_slots:
           type: array
           description: '`diverged`: the slots that currently differ, at most 32'
           items:
@@ -5503,7 +5505,7 @@ components:
       - since
       - last
       - count
-      - slots
+      - diverged_slots
       - detail
     ClearResult:
       type: object
@@ -5977,28 +5979,36 @@ components:
       - $ref: '#/components/schemas/Message'
       - type: object
         required:
-        - deleted
+        - deleted_range
         properties:
-          deleted:
+          deleted_range:
+            $ref: '#/components/schemas/SeqRange'
+      - type: object
+        required:
+        - damaged_range
+        properties:
+          damaged_range:
             $ref: '#/components/schemas/SeqRange'
       - type: object
         required:
         - done
-        - messages
-        - deleted
+        - message_count
+        - deleted_count
         - last_seq
-        description: >-
-          The last line. `messages` + `deleted` is the size of the range, without seqs that a restore
-          skipped.
+        description: The last line. The sum of its counts is the size of the range, without skipped seqs.
         properties:
           done:
             type: boolean
-          messages:
+          message_count:
             type: integer
             format: int64
-          deleted:
+          deleted_count:
             type: integer
             format: int64
+          damaged_count:
+            type: integer
+            format: int64
+            description: Only if stored data is damaged.
           last_seq:
             type: integer
             format: int64
@@ -6118,22 +6128,22 @@ components:
       properties:
         dry_run:
           type: boolean
-        messages:
+        message_count:
           type: integer
           format: int64
-        channels:
+        channel_count:
           type: integer
           format: int64
         bytes:
           type: integer
           format: int64
-        held_messages:
+        held_message_count:
           type: integer
           format: int64
           description: >-
             The selected messages that a legal hold covers. A count includes them in the other members. A dry run does not,
             because the job would leave them.
-        held_empty_channels:
+        held_empty_channel_count:
           type: integer
           format: int64
           description: 'for a dry run with `forget_channels`: the empty channels that a legal hold keeps'
@@ -6155,10 +6165,10 @@ components:
             - channel_type
             - channel_id
       required:
-      - messages
-      - channels
+      - message_count
+      - channel_count
       - bytes
-      - held_messages
+      - held_message_count
       - example_channels
     Blocks:
       type: object
@@ -6204,17 +6214,17 @@ components:
       - type: object
         required:
         - done
-        - messages
-        - channels
+        - message_count
+        - channel_count
         description: >-
           The last line. It counts the whole export, also the lines before a `cursor`.
         properties:
           done:
             type: boolean
-          messages:
+          message_count:
             type: integer
             format: int64
-          channels:
+          channel_count:
             type: integer
             format: int64
     WukongError:
@@ -6353,11 +6363,11 @@ components:
         dry_run:
           type: boolean
           description: only in the reply to a dry run
-        messages:
+        message_count:
           type: integer
           format: int64
           description: with `dry_run`, the number of messages that these limits would delete now
-        held_messages:
+        held_message_count:
           type: integer
           format: int64
           description: 'dry run: further messages that go when their legal hold is lifted'
@@ -6396,15 +6406,15 @@ components:
           - 'null'
         dry_run:
           type: boolean
-        messages:
+        message_count:
           type: integer
           format: int64
           description: 'dry run: the messages that this rule alone would delete now'
-        held_messages:
+        held_message_count:
           type: integer
           format: int64
           description: 'dry run: further messages that go when their legal hold is lifted'
-        channels:
+        channel_count:
           type: integer
           format: int64
           description: 'dry run: the channels of these messages'
@@ -6493,11 +6503,11 @@ components:
           description: whether all slots have the hold. null if a slot cannot be read
         dry_run:
           type: boolean
-        channels:
+        channel_count:
           type: integer
           format: int64
           description: 'for a dry run: the channels that a new hold would cover now, or that would lose messages without the hold'
-        messages:
+        message_count:
           type: integer
           format: int64
           description: 'for a dry run: the messages that it would cover, or that would be deleted'
@@ -6959,7 +6969,7 @@ components:
     dry_run:
       name: dry_run
       in: query
-      description: Returns the same reply without changing anything.
+      description: Says what the request would do, and changes nothing. The reply of a delete then has no `delete_id`.
       schema:
         type: boolean
     batch_dry_run:
@@ -7068,7 +7078,7 @@ components:
     exclude:
       name: exclude
       in: query
-      description: 'Checks to ignore, separated by commas: store, cluster, leaders, replicas, draining.'
+      description: 'Checks to ignore, separated by commas: store, cluster, leaders, replicas, stopping.'
       schema:
         type: string
     maintenance:

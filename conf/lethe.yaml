@@ -76,7 +76,7 @@ http:
 cluster:
   # Name of the cluster, the same on all nodes.
   # Must be a string. Cannot be changed later.
-  #id: "lethe"
+  #name: "lethe"
   # Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.
   # Must be a string. Applied by a restart.
   #listen: ""
@@ -116,7 +116,7 @@ cluster:
     # PEM file with the CA certificates that sign the certificates of the nodes.
     # Must be a string. Applied by a restart.
     #authority: ""
-    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.id and node.name). It is read again when it changes. Empty: no TLS between nodes.
+    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.name and node.name). It is read again when it changes. Empty: no TLS between nodes.
     # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.

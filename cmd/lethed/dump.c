@@ -308,7 +308,7 @@ static enum err dump_identity(struct dump *dump, struct why *why)
     const struct store_identity *identity = store_identity(dump->store);
     struct buf *line = &dump->line;
     buf_printf(line, "{\"identity\":{\"format\":%u", identity->format);
-    jwrite_member_bytes(line, "cluster_id", bytes_of_string(identity->cluster_id));
+    jwrite_member_bytes(line, "cluster_name", bytes_of_string(identity->cluster_id));
     put_u64(line, "node_id", identity->node_id);
     buf_printf(line, ",\"incarnation\":\"%016" PRIx64 "\"", identity->incarnation);
     put_u64(line, "boot", identity->boot);

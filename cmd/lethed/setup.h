@@ -10,7 +10,7 @@
 void setup_log(const struct config *config);
 /* Fills members, an array of NODE_MEMBERS_MAX elements, from cluster.members. */
 void setup_members(const struct config *config, struct node_member *members);
-/* For a node without 'cluster.members', such as a spare one that reads a backup: takes 'cluster.id' and
+/* For a node without 'cluster.members', such as a spare one that reads a backup: takes 'cluster.name' and
  * 'cluster.slot_count' from the data directory, unless they are configured. Returns false if the node has members, or
  * the directory cannot be read. */
 bool setup_take_cluster(struct config *config);

@@ -62,7 +62,9 @@ def inbox(cache):
     lines = []
     for channel in cache.channels():
         copy = cache.get(channel)
-        lines.append(" ".join([f"{channel} ({copy['unread']} unread)", *map(text_of, messages_of(copy)[-1:])]) + "\n")
+        lines.append(
+            " ".join([f"{channel} ({copy['unread_count']} unread)", *map(text_of, messages_of(copy)[-1:])]) + "\n"
+        )
     return "".join(lines)
 
 

@@ -58,7 +58,7 @@
     X(CONFIG_PENDING, "config_pending", REFUSED, "a membership change is in progress")                                 \
     X(IGNORED, "ignored", REFUSED, "the operation does not apply in this state")                                       \
     X(STARTING, "starting", REFUSED, "this node is starting")                                                          \
-    X(DRAINING, "draining", REFUSED, "this node is stopping")                                                          \
+    X(STOPPING, "stopping", REFUSED, "this node is stopping")                                                          \
     X(REMOVED, "node_removed", REFUSED, "this node was removed from the cluster")                                      \
     X(NEW_DIRECTORY, "new_data_directory", REFUSED, "the cluster knows this node with a different data directory")     \
     X(OLD_DIRECTORY, "old_data_directory", REFUSED, "this node's data directory is an outdated copy")                  \

@@ -82,7 +82,7 @@ struct config_list {
       "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
-    NODE(cluster_id, "cluster.id", TEXT, "lethe", 1, 64, "", CREATION, \
+    NODE(cluster_id, "cluster.name", TEXT, "lethe", 1, 64, "", CREATION, \
       "Name of the cluster, the same on all nodes.") \
     MAIN(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
       "Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.") \
@@ -110,7 +110,7 @@ struct config_list {
     NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
     NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
-      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.id and node.name). It is read again when it changes. Empty: no TLS between nodes.") \
+      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.name and node.name). It is read again when it changes. Empty: no TLS between nodes.") \
     NODE(cluster_tls_key, "cluster.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
     NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \

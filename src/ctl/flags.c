@@ -86,7 +86,6 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("follow", 'f', SWITCH, &flags->is_following, NULL, "continue with new messages"),
         FLAG("exit-when-healthy", 0, SWITCH, &flags->is_waiting_for_health, NULL, "wait until the cluster is healthy, at most --timeout"),
         FLAG("zone", 0, TEXT, &flags->zone, "ZONE", "failure domain of the node, such as a rack"),
-        FLAG("learner", 0, SWITCH, &flags->is_learner, NULL, "add the node without a vote; see node promote"),
         FLAG("keys", 0, TEXT, &flags->keys, "FILE", "file with the keys to trust, from certificate keys"),
         FLAG("salt", 0, TEXT, &flags->salt, "SALT", "salt of the job, to check its names (default: the content of FILE.salt)"),
         FLAG("verbose", 0, SWITCH, &flags->is_verbose, NULL, "also show the key and the slots of each node"),

@@ -17,7 +17,8 @@
     "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
-#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at deleted skipped"
+#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
+                      "deleted_range skipped_range"
 #define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
@@ -81,7 +82,7 @@ const struct route routes[] = {
     {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON},
     {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON, READS,
      .parameters = "consistency max_staleness min_index"},
-    {"DELETE", CHANNEL, "delete_channel", delete_channel_run, ROLE_DELETE, .offers = JSON, DELETES,
+    {"DELETE", CHANNEL, "clear_channel", clear_channel_run, ROLE_DELETE, .offers = JSON, DELETES,
      .parameters = DELETE_OPTIONS, .takes_if_match = true},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = JSON,
@@ -105,7 +106,7 @@ const struct route routes[] = {
      .offers = {MEDIA_NDJSON}, .parameters = "cursor", .takes = TAKES_JSON, .members = SELECTOR},
     {"POST", "/v1/messages:delete", "delete_selected", selector_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase salt " DELETE_ORIGIN},
-    {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
+    {"DELETE", "/v1/blocks/{from_uid}", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON, .parameters = "limit cursor"},
 
     {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
@@ -148,9 +149,7 @@ const struct route routes[] = {
     {"GET", "/v1/admin/config", "config", config_run, ROLE_ADMIN, .offers = JSON},
 
     {"POST", "/v1/admin/nodes", "add_node", nodes_add_run, ROLE_ADMIN, .offers = JSON, .takes = TAKES_JSON,
-     .members = "name address zone learner replaces dry_run"},
-    {"POST", "/v1/admin/nodes/{node_id}:promote", "promote_node", nodes_promote_run, ROLE_ADMIN, .offers = JSON,
-     .takes = MAYBE_JSON, .members = "dry_run"},
+     .members = "name address zone replaces dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:drain", "drain_node", nodes_drain_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:undrain", "undrain_node", nodes_undrain_run, ROLE_ADMIN, .offers = JSON,
@@ -173,7 +172,10 @@ const struct route routes[] = {
     {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait_for wait"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
-    {"GET", "/v1/admin/snapshot", "snapshot", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW}, .parameters = "since slot saved full"},
+    {"GET", "/v1/admin/backup", "backup", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW},
+     .parameters = "since_index slot"},
+    {"POST", "/v1/admin/backup:confirm", "confirm_backup", backup_confirm_run, ROLE_ADMIN, .offers = JSON,
+     .takes = TAKES_JSON, .members = "cluster_id full"},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON, SENDS,
      .takes = TAKES_JSON, WUKONG},

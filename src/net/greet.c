@@ -122,7 +122,7 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
 
     if (!bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id))) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %s belongs to cluster '%.*s', node %s to '%s': check 'cluster.id' "
+                      "node %s belongs to cluster '%.*s', node %s to '%s': check 'cluster.name' "
                       "and the addresses in 'cluster.members'",
                       node, (int)(MIN(hello->cluster_id.len, 64)), (const char *)hello->cluster_id.data, self,
                       net->cluster_id);

@@ -128,7 +128,7 @@ static enum err check_options(const struct net_options *options, struct why *why
 
     struct bytes cluster_id = bytes_of_string(options->cluster_id);
     if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES || !is_printable(cluster_id)) {
-        return why_set(why, ERR_BAD_PARAMETER, "'cluster.id' must have 1 to %d printable bytes",
+        return why_set(why, ERR_BAD_PARAMETER, "'cluster.name' must have 1 to %d printable bytes",
                        WIRE_CLUSTER_ID_MAX_BYTES);
     }
 

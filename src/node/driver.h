@@ -158,7 +158,7 @@ void node_background_abandon(struct node *node, struct node_background_job *job)
 void node_drain(struct node *node);
 /* Whether no call is open, no job is running, and there is nothing to write. */
 bool node_is_drained(const struct node *node);
-/* Ends all open calls: with ERR_DRAINING if they were certainly not applied, else with
+/* Ends all open calls: with ERR_STOPPING if they were certainly not applied, else with
  * ERR_OUTCOME_UNKNOWN. */
 void node_end_calls(struct node *node);
 

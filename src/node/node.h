@@ -56,7 +56,7 @@ void node_options_init(struct node_options *options);
 /* Opens the store and starts the threads of the node. Thread: main. Errors: those of store_open;
  * why says what to do. */
 MUST_USE enum err node_start(const struct node_options *options, struct node **ret_node, struct why *why);
-/* Refuses new calls (ERR_DRAINING), hands over all leaderships, waits at most timeout_ms until open
+/* Refuses new calls (ERR_STOPPING), hands over all leaderships, waits at most timeout_ms until open
  * calls have ended, and frees the node. Thread: main */
 void node_stop(struct node *node, uint32_t timeout_ms);
 /* Reads the TLS files again, for new connections. After an error, the old ones stay in use. Thread: main
@@ -323,7 +323,7 @@ struct node_call {
 /* Frees the result, admin or answer of a call of any kind, and sets it to NULL. */
 void node_call_free_result(struct node_call *call);
 /* Starts call, which must live until on_done. After an error, on_done is not called, and nothing
- * was applied. Errors: ERR_BAD_PARAMETER, ERR_QUEUE_FULL, ERR_DRAINING
+ * was applied. Errors: ERR_BAD_PARAMETER, ERR_QUEUE_FULL, ERR_STOPPING
  *         ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY, ERR_REPLACED  the cluster does not accept this node */
 MUST_USE enum err node_call_start(struct node *node, struct node_call *call, struct why *why);
 

@@ -16,8 +16,8 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
     memset(ret, 0, NODE_READY_CHECKS * sizeof(*ret));
 
     if (cluster->draining) {
-        ret[NODE_READY_DRAINING].err = ERR_DRAINING;
-        snprintf(ret[NODE_READY_DRAINING].text, sizeof(ret->text), "the server is stopping");
+        ret[NODE_READY_STOPPING].err = ERR_STOPPING;
+        snprintf(ret[NODE_READY_STOPPING].text, sizeof(ret->text), "the server is stopping");
     }
 
     if (cluster->rejection != OK) {

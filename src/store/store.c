@@ -105,7 +105,7 @@ static enum err check_identity(const struct store_identity *found, const struct 
 
     if (strcmp(found->cluster_id, options->cluster_id) != 0)
         return why_set(why, ERR_WRONG_IDENTITY,
-                       "the data belongs to cluster '%s', but 'cluster.id' is '%s': correct it, "
+                       "the data belongs to cluster '%s', but 'cluster.name' is '%s': correct it, "
                        "or use another data directory",
                        found->cluster_id, options->cluster_id);
 

@@ -2,7 +2,7 @@
 /* The identity of a cluster: a random number that is chosen when the cluster is created. Every data directory of the
  * cluster stores it, and every HELLO contains it. Nodes with different identities exchange nothing but HELLOs. A
  * restore chooses a new first half, and keeps the second half. So all clusters that descend from one cluster recognize
- * each other. In contrast, 'cluster.id' is a name for people. Thread: any. */
+ * each other. In contrast, 'cluster.name' is a name for people. Thread: any. */
 #ifndef WIRE_IDENTITY_H
 #define WIRE_IDENTITY_H
 

@@ -391,7 +391,7 @@ def users(report, scale):
 
         write_as(targets, "ann", messages, channels)
         took, last = export(targets[0], "ann")
-        assert last == {"done": True, "messages": messages, "channels": channels}, last
+        assert last == {"done": True, "message_count": messages, "channel_count": channels}, last
         show(report, f"users: export of {messages:,} messages", seconds=took)
         targets[2].kill()
         time.sleep(5)  # until the others lead all slots
@@ -401,7 +401,7 @@ def users(report, scale):
             began = time.monotonic()
             job = ask(targets[0], "/v1/messages:delete", {"from_uid": "ann"}, timeout=60)["id"]
             lib.wait_until(
-                lambda: ask(targets[0], "/v1/messages:count", {"from_uid": "ann"}, timeout=120)["messages"] == 0,
+                lambda: ask(targets[0], "/v1/messages:count", {"from_uid": "ann"}, timeout=120)["message_count"] == 0,
                 900,
                 "no message is left",
                 pause=0.2,
@@ -902,7 +902,7 @@ def write_channels(node, kind, count, **more):
 
         def stored(body=body):
             reply = ask(node, "/v1/messages:batch", body, timeout=60)
-            return reply["failed"] == 0 and reply["results"]
+            return reply["failed_count"] == 0 and reply["results"]
 
         times.update((name, one["timestamp"]) for name, one in zip(names, lib.retry(stored, 600, "a batch is stored")))
     return times
@@ -912,7 +912,7 @@ def lateness(node, kind, times, age_s, reason):
     """Waits until the messages are gone. Returns by how many seconds their deletes were late, by the delete log."""
     time.sleep(max(0, max(times.values()) / 1000 + age_s - time.time()))
     lib.wait_until(
-        lambda: ask(node, "/v1/messages:count", {"channel_type": kind}, timeout=60)["messages"] == 0,
+        lambda: ask(node, "/v1/messages:count", {"channel_type": kind}, timeout=60)["message_count"] == 0,
         900,
         "the messages are gone",
         pause=5,
@@ -996,7 +996,7 @@ def holds(report, scale):
         ask(node, "/v1/admin/holds/case?reason=settled", timeout=60, method="DELETE")
         late = lateness(node, 13, others, 2, "ttl")
         lib.wait_until(
-            lambda: ask(node, "/v1/messages:count", {"channel_type": 12}, timeout=120)["messages"] == 0,
+            lambda: ask(node, "/v1/messages:count", {"channel_type": 12}, timeout=120)["message_count"] == 0,
             600,
             "expiry catches up",
             pause=2,

@@ -29,7 +29,7 @@ VOLATILE = {
     "served_by",
     "leader",
     "staleness_ms",
-    "lag",
+    "lag_count",
     "lag_ms",
     "lag_entries",
 }
@@ -43,7 +43,7 @@ def cluster_of(folder, *names):
         len(names),
         SLOTS,
         settings=SETTINGS,
-        cluster_id="formats",
+        cluster_name="formats",
         defaults=FOR_FAULTS,
     )
     for node, name in zip(cluster.nodes, names):

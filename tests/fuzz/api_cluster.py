@@ -186,7 +186,7 @@ class Tenancy(TemporaryCluster):
             for kind, name in channels
             for n in range(count)
         ]
-        return self.ask(self.operator, "POST", "/v1/messages:batch", {"messages": messages}).json["failed"]
+        return self.ask(self.operator, "POST", "/v1/messages:batch", {"messages": messages}).json["failed_count"]
 
     def fill_inside(self):
         """Gives the tenant new channels, because the requests soon empty the old ones."""
@@ -244,10 +244,8 @@ class Tenancy(TemporaryCluster):
         reply = self.admin(path, body)
         wait_job(self.node(1), "/v1/jobs/" + reply["job"])
 
-    def add_learner(self):
-        self.change_nodes("/v1/admin/nodes", {"name": SPARE, "address": self.spare_address, "learner": True})
-
-    def drain_learner(self):
+    def add_and_drain_spare(self):
+        self.change_nodes("/v1/admin/nodes", {"name": SPARE, "address": self.spare_address})
         self.change_nodes("/v1/admin/nodes/4:drain", {})
 
     def prepare(self):

@@ -229,7 +229,7 @@ static void judge_lines(struct bytes body, struct bytes reply)
         json_decref(result);
     }
     char end[96];
-    snprintf(end, sizeof(end), "{\"done\":true,\"ok\":%llu,\"failed\":%llu}", (unsigned long long)ok,
+    snprintf(end, sizeof(end), "{\"done\":true,\"ok_count\":%llu,\"failed_count\":%llu}", (unsigned long long)ok,
              (unsigned long long)failed);
     demand(next_line(&reply, &shown) && bytes_is_equal(shown, bytes_of_string(end)));
     demand(!next_line(&reply, &shown));

@@ -288,12 +288,10 @@ class Round:
         cluster.upgrade()
         # One change makes others impossible, so each operation first has to succeed as a dry run.
         planner = cluster.operator._replace(is_careful=True)
-        preparations = {"promoteNode": cluster.add_learner, "undrainNode": cluster.drain_learner}
-        self.insist([one for one in operations if one.name not in preparations], planner, None)
+        self.insist([one for one in operations if one.name != "undrainNode"], planner, None)
         self.send_empty_values(operations, planner)
-        for name, prepare in preparations.items():
-            prepare()
-            self.insist([one for one in operations if one.name == name], planner, None)
+        cluster.add_and_drain_spare()
+        self.insist([one for one in operations if one.name == "undrainNode"], planner, None)
         self.run_part("nodes", count, [cluster.operator], operations * 10 + self.operations, None)
         self.close_open()
 

@@ -109,7 +109,7 @@ def run(rng, seconds):
     with Daemon(
         "--node-name",
         "1",
-        "--cluster-id",
+        "--cluster-name",
         CLUSTER.decode(),
         "--cluster-slot-count",
         "16",

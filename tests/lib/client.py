@@ -198,7 +198,7 @@ class Client:
                 delete_id=reply["delete_id"],
                 ranges=pairs_of(reply["ranges"]),
                 deleted_count=reply["deleted_count"],
-                already_deleted=reply["already_deleted"],
+                already_deleted=reply["already_deleted_count"],
                 first_seq=reply["first_seq"],
                 last_seq=reply["last_seq"],
                 replicas=reply.get("replicas"),
@@ -294,7 +294,7 @@ def result_of(status, reply):
         "log_index": reply.get("log_index"),
         "timestamp": reply.get("timestamp"),
         "duplicate": reply.get("duplicate", False),
-        "deleted": reply.get("deleted", False),
+        "deleted": reply.get("is_deleted", False),
     }
 
 

@@ -31,7 +31,7 @@ class Cluster:
         slot_count=4,
         proxied=False,
         settings=None,
-        cluster_id="test",
+        cluster_name="test",
         spares=(),
         defaults=FOR_FAULTS,
     ):
@@ -46,7 +46,7 @@ class Cluster:
             links = {(a, b): peer_ports[b] for a in (*peer_ports, *spares) for b in peer_ports if a != b}
             links.update({(0, b): port for b, port in {**peer_ports, **self.spare_ports}.items()})
             self.proxy = Proxy(links)
-        self.settings = {"cluster": {"id": cluster_id, "slot_count": slot_count}}
+        self.settings = {"cluster": {"name": cluster_name, "slot_count": slot_count}}
         for section, values in (settings or {}).items():
             self.settings.setdefault(section, {}).update(values)
         self.nodes = []
@@ -240,7 +240,7 @@ class TemporaryCluster(Cluster):
 
     def __init__(self, *flags, program=None, count=3):
         self.directory = tempfile.mkdtemp(prefix="lethe-nodes-")
-        super().__init__(self.directory, count, slot_count=64, cluster_id="lethe", defaults={})
+        super().__init__(self.directory, count, slot_count=64, cluster_name="lethe", defaults={})
         for node in self.nodes:
             node.arguments += flags
             node.program = program or node.program

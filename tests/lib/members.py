@@ -149,7 +149,7 @@ def wait_shares(cluster, replicas, timeout=PATIENCE):
     """Checks that each node has its share of the slots, and waits until the leaders are balanced: no leader leads
     two slots more than another replica of its slot."""
     document = wait_placement(cluster.nodes)
-    slots = [item["slots_after"] for item in document["nodes"]]
+    slots = [item["new_slot_count"] for item in document["nodes"]]
     expect(
         len(slots) == len(cluster.nodes)
         and max(slots) - min(slots) <= 1

@@ -65,7 +65,7 @@ def whole_channel(node, channel, consistency="linearizable"):
         start = max([one["message_seq"] for one in page["messages"]] + [one["end_seq"] for one in page["deleted"]]) + 1
 
 
-def new_node(context, name, node_id, data_dir, address, cluster_id, slot_count):
+def new_node(context, name, node_id, data_dir, address, cluster_name, slot_count):
     """Creates a node for a data directory that was made from others. It is the only member; others reach it
     at address."""
     node = context.extra_node(
@@ -73,7 +73,7 @@ def new_node(context, name, node_id, data_dir, address, cluster_id, slot_count):
         node_id,
         {
             "cluster": {
-                "id": cluster_id,
+                "name": cluster_name,
                 "slot_count": slot_count,
                 "listen": address,
                 "members": [f"{node_id}@{address}"],

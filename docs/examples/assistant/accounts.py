@@ -80,7 +80,7 @@ def job_of(user: str, job_id: str) -> dict:
 def erasure(user: str, job_id: str) -> dict:
     """Returns the progress of an erasure. Its `state` is running, erased, held or failed."""
     job = job_of(user, job_id)
-    report = {"progress": job["progress"], "deleted": job["messages"], "held": job.get("held_messages", 0)}
+    report = {"progress": job["progress"], "deleted": job["message_count"], "held": job.get("held_message_count", 0)}
     if job["state"] in ("failed", "cancelled"):
         return report | {"state": "failed"}
     if job["state"] == "held":
@@ -95,9 +95,9 @@ def erasure(user: str, job_id: str) -> dict:
 def keys() -> str:
     """Returns the keys of the nodes that are up, in the form of `lethectl certificate keys`."""
     cluster = lethe.request("GET", "/v1/cluster", query={"reports": True})
-    replicas = min(cluster["replica_count"], sum(not node["learner"] for node in cluster["nodes"]))
+    replicas = min(cluster["replica_count"], len(cluster["nodes"]))
     return "".join(
-        f"{cluster['identity']} {replicas} {node['id']} {node['report']['certificate_key']} {node['name'] or '-'}\n"
+        f"{cluster['cluster_id']} {replicas} {node['id']} {node['report']['certificate_key']} {node['name'] or '-'}\n"
         for node in cluster["nodes"]
         if node.get("report")
     )

@@ -24,10 +24,10 @@ json_t *manifest_new(const struct snapshot_state *state, json_t *indexes)
     const struct snapshot_head *head = &state->head;
     struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
     identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
-    return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_id", jtree_text(head->cluster_id)},
-                        {"identity", jtree_text(identity.text)}, {"slots", jtree_u64(head->slot_count)},
-                        {"began_at", jtree_u64(state->began_ms)}, {"messages", jtree_u64(state->messages)},
-                        {"channels", jtree_u64(state->channels)}, {"bytes", jtree_u64(state->bytes)},
+    return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_name", jtree_text(head->cluster_id)},
+                        {"cluster_id", jtree_text(identity.text)}, {"slot_count", jtree_u64(head->slot_count)},
+                        {"began_at", jtree_u64(state->began_ms)}, {"message_count", jtree_u64(state->messages)},
+                        {"channel_count", jtree_u64(state->channels)}, {"bytes", jtree_u64(state->bytes)},
                         {"log_indexes", json_incref(indexes)});
 }
 
@@ -43,13 +43,13 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     if (ctl->is_json)
         return ctl_write_tree(ctl, manifest, NULL);
     buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
-    client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_id", "")), &out);
-    buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "identity", ""),
+    client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
+    buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
                manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
     ctl_print_time(jtree_get_u64(manifest, "began_at", 0), &out);
-    buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slots", 0), "slot").text,
-               client_plural(jtree_get_u64(manifest, "channels", 0), "channel").text,
-               client_plural(jtree_get_u64(manifest, "messages", 0), "message").text,
+    buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slot_count", 0), "slot").text,
+               client_plural(jtree_get_u64(manifest, "channel_count", 0), "channel").text,
+               client_plural(jtree_get_u64(manifest, "message_count", 0), "message").text,
                client_size_text(jtree_get_u64(manifest, "bytes", 0), size));
     return ctl_write_take(&out);
 }
@@ -121,14 +121,14 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
 
 static bool is_valid(const json_t *manifest)
 {
-    const char *identity = jtree_get_text(manifest, "identity", "");
+    const char *identity = jtree_get_text(manifest, "cluster_id", "");
     if (identity[0] == '\0' || identity[strspn(identity, "0123456789abcdef")] != '\0')
         return false;
     const json_t *indexes = json_object_get(manifest, "log_indexes");
     JTREE_EACH (index, indexes)
         if (!json_is_integer(index) || json_integer_value(index) < 0)
             return false;
-    return json_array_size(indexes) > 0 && json_array_size(indexes) == jtree_get_u64(manifest, "slots", 0);
+    return json_array_size(indexes) > 0 && json_array_size(indexes) == jtree_get_u64(manifest, "slot_count", 0);
 }
 
 int manifest_read(const char *path, json_t **ret)

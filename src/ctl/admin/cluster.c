@@ -16,10 +16,15 @@ static int show_list(struct ctl *ctl, const char *path, const char *list, const 
 
 int ctl_run_node_list(struct ctl *ctl)
 {
-    static const struct ctl_column columns[] = {
-        {"NODE", "id"},           {"NAME", "name"},       {"STATE", "state"},
-        {"HTTP", "http_address"}, {"PEERS", "address"},   {">SLOTS", "slots"},
-        {">LEADERS", "leaders"},  {"VERSION", "version"}, {">LAST CONTACT MS", "last_contact_ms"}};
+    static const struct ctl_column columns[] = {{"NODE", "id"},
+                                                {"NAME", "name"},
+                                                {"STATE", "state"},
+                                                {"HTTP", "http_address"},
+                                                {"PEERS", "address"},
+                                                {">SLOTS", "slot_count"},
+                                                {">LEADERS", "leader_count"},
+                                                {"VERSION", "version"},
+                                                {">LAST CONTACT MS", "last_contact_ms"}};
     return show_list(ctl, "/v1/cluster", "nodes", columns, ARRAY_LEN(columns));
 }
 

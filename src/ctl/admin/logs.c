@@ -130,7 +130,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
         if (is_idle && !shows_all)
             continue;
         ctl_add_u64(table, item, "slot");
-        ctl_add_u64(table, item, "removed");
+        ctl_add_u64(table, item, "removed_count");
         ctl_add_u64(table, item, "floor_after");
         ctl_add_value(table, held_by);
     }

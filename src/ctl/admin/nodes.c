@@ -49,8 +49,8 @@ static void add_moves(const json_t *moves, struct buf *out)
         if (shown++ == SHOWN_MOVES)
             break;
         ctl_add_u64(table, move, "slot");
-        ctl_add_value(table, json_object_get(move, "from"));
-        ctl_add_value(table, json_object_get(move, "to"));
+        ctl_add_value(table, json_object_get(move, "from_nodes"));
+        ctl_add_value(table, json_object_get(move, "to_nodes"));
     }
     client_table_print(table, out);
     client_table_free(table);
@@ -61,16 +61,17 @@ static void add_moves(const json_t *moves, struct buf *out)
 /* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that number. */
 static void add_losses(const json_t *placement, struct buf *out)
 {
-    uint64_t slots = jtree_get_u64(json_object_get(placement, "slots"), "total", 0), held = 0, nodes = 0;
+    uint64_t slots = jtree_get_u64(placement, "slot_count", 0), held = 0, nodes = 0;
     JTREE_EACH (node, json_object_get(placement, "nodes")) {
-        uint64_t its_slots = jtree_get_u64(node, "slots_after", 0); /* none, if it was down when the replicas changed */
+        uint64_t its_slots =
+            jtree_get_u64(node, "new_slot_count", 0); /* none, if it was down when the replicas changed */
         held += its_slots;
         nodes += its_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0;
     }
     if (slots == 0 || held < slots)
         return;
     uint64_t replicas = held / slots, majority = replicas / 2 + 1;
-    uint64_t up = jtree_get_u64(placement, "replicas_up", 0);
+    uint64_t up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
     if (up < majority) {
         buf_printf(out, "of which some slots have only %llu up, these slots have no majority\n",
@@ -99,8 +100,8 @@ static void print_placement(const json_t *root, struct buf *out)
         ctl_add_text(table, node, "name");
         ctl_add_text(table, node, "state");
         ctl_add_text(table, node, "zone");
-        ctl_add_u64(table, node, "slots_before");
-        ctl_add_u64(table, node, "slots_after");
+        ctl_add_u64(table, node, "old_slot_count");
+        ctl_add_u64(table, node, "new_slot_count");
     }
     client_table_print(table, out);
     client_table_free(table);
@@ -235,8 +236,7 @@ static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
     buf_append_string(&change.path, "/v1/admin/nodes");
     change.body = JTREE_OBJECT({"name", jtree_text(name)}, {"address", jtree_text(address)},
                                {"zone", ctl->flags.zone != NULL ? jtree_text(ctl->flags.zone) : NULL},
-                               {"replaces", replaces != 0 ? jtree_u64(replaces) : NULL},
-                               {"learner", ctl->flags.is_learner ? json_true() : NULL});
+                               {"replaces", replaces != 0 ? jtree_u64(replaces) : NULL});
     return run_change(ctl, &change);
 }
 
@@ -279,12 +279,6 @@ int ctl_run_node_drain(struct ctl *ctl)
 int ctl_run_node_undrain(struct ctl *ctl)
 {
     return change_node(ctl, "undrain", "The node receives copies of its share of the slots.", "Undrain the node?");
-}
-
-int ctl_run_node_promote(struct ctl *ctl)
-{
-    return change_node(ctl, "promote", "The learner becomes a voting member and receives its share of the slots.",
-                       "Promote the node?");
 }
 
 int ctl_run_node_remove(struct ctl *ctl)

@@ -99,9 +99,9 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
 {
     uint32_t slot = download->state->slots_done;
     char path[96];
-    int len = snprintf(path, sizeof(path), "/v1/admin/snapshot?slot=%u", slot);
+    int len = snprintf(path, sizeof(path), "/v1/admin/backup?slot=%u", slot);
     if (download->base != NULL)
-        snprintf(path + len, sizeof(path) - (size_t)len, "&since=%" PRIu64, manifest_index(download->base, slot));
+        snprintf(path + len, sizeof(path) - (size_t)len, "&since_index=%" PRIu64, manifest_index(download->base, slot));
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = path,
                                            .accept = "application/octet-stream",
@@ -345,9 +345,13 @@ static void connect_to_all(struct download *download, const json_t *nodes)
 /* Tells the cluster that a backup with this identity is saved. Prints a failure, and then returns failure_code. */
 static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
 {
-    char path[96];
-    snprintf(path, sizeof(path), "/v1/admin/snapshot?saved=%s&full=%s", identity, is_full ? "true" : "false");
-    const struct client_request request = {.method = CLIENT_GET, .path = path, .accept = "*/*", .may_repeat = true};
+    char body[64];
+    snprintf(body, sizeof(body), "{\"cluster_id\":\"%s\",\"full\":%s}", identity, is_full ? "true" : "false");
+    const struct client_request request = {.method = CLIENT_POST,
+                                           .path = "/v1/admin/backup:confirm",
+                                           .body = bytes_of_string(body),
+                                           .content_type = "application/json",
+                                           .may_repeat = true};
     struct client_reply reply;
     struct why why = {0};
     struct buf problem = BUF_INIT;
@@ -390,9 +394,9 @@ static int check_flags(const struct ctl_flags *flags)
 static int run_download(struct ctl *ctl, const json_t *base, const json_t *cluster)
 {
     struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
-    download.identity = jtree_get_text(cluster, "identity", "");
-    download.slot_count = (uint32_t)MAX(jtree_get_u64(json_object_get(cluster, "slots"), "total", 1), 1);
-    if (base != NULL && strcmp(jtree_get_text(base, "identity", ""), download.identity) != 0)
+    download.identity = jtree_get_text(cluster, "cluster_id", "");
+    download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
+    if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
                         ctl->flags.since);
     connect_to_all(&download, json_object_get(cluster, "nodes"));
@@ -428,7 +432,7 @@ int ctl_run_backup_record(struct ctl *ctl)
     json_t *manifest = NULL;
     int code = manifest_read(ctl->words[0], &manifest);
     if (code == CTL_OK)
-        code = record_backup(ctl->client, jtree_get_text(manifest, "identity", ""), manifest_is_full(manifest),
+        code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
                              CTL_REFUSED);
     json_decref(manifest);
     return code;

@@ -24,7 +24,7 @@ struct ctl_flags {
     const char *ca_file;
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
-    bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_learner, is_blocking, is_forgetting;
+    bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_blocking, is_forgetting;
     uint64_t limit, from_seq, to_seq, after_seq, keep, slot;
     uint64_t expected_last_seq, connections, batch, through_index;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
@@ -96,7 +96,6 @@ int ctl_run_hold_set(struct ctl *ctl);
 int ctl_run_hold_lift(struct ctl *ctl);
 int ctl_run_node_add(struct ctl *ctl);
 int ctl_run_node_replace(struct ctl *ctl);
-int ctl_run_node_promote(struct ctl *ctl);
 int ctl_run_node_drain(struct ctl *ctl);
 int ctl_run_node_undrain(struct ctl *ctl);
 int ctl_run_node_remove(struct ctl *ctl);

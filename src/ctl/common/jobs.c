@@ -55,10 +55,10 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
     } else if (percent > 0) {
         buf_printf(out, " %d %%", percent);
     }
-    if (json_object_get(job, "messages") != NULL)
-        buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
-    if (jtree_get_u64(job, "held_messages", 0) > 0)
-        buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_messages", 0));
+    if (json_object_get(job, "message_count") != NULL)
+        buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
+    if (jtree_get_u64(job, "held_message_count", 0) > 0)
+        buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_message_count", 0));
     if (eta_ms > 0 && !is_over(job)) {
         buf_append_string(out, ", ");
         ctl_print_duration(eta_ms, out);
@@ -265,7 +265,7 @@ static int show_check(struct ctl *ctl, const json_t *job)
         return code;
     if (seen.diverged > 0)
         return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(seen.diverged, "slot").text);
-    uint64_t left_out = jtree_get_u64(job, "items_left_out", 0);
+    uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
     if (left_out > 0)
         ctl_fail(CTL_OK, "the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
     return seen.unchecked > 0 || seen.ok == 0 || left_out > 0 ? CTL_UNPROVEN : CTL_OK;

@@ -36,13 +36,12 @@ int ctl_run_certificate_get(struct ctl *ctl)
 
 /* ---- keys --------------------------------------------------------------------------------------- */
 
-/* Returns the number of replicas per slot: the configured number, or the number of voting nodes if that is smaller. */
+/* Returns the number of replicas per slot: the configured number, or the number of nodes if that is smaller. */
 static uint64_t count_replicas(const json_t *cluster)
 {
-    uint64_t holders = 0, wanted = jtree_get_u64(cluster, "replica_count", 0);
-    JTREE_EACH (node, json_object_get(cluster, "nodes"))
-        holders += !jtree_get_bool(node, "learner", false);
-    return MIN(holders, wanted);
+    uint64_t nodes = json_array_size(json_object_get(cluster, "nodes"));
+    uint64_t wanted = jtree_get_u64(cluster, "replica_count", 0);
+    return MIN(nodes, wanted);
 }
 
 /* Returns the output of `certificate keys -o json`, which the caller frees. */
@@ -56,7 +55,7 @@ static json_t *keys_json(const json_t *cluster)
                                                      {"key", jtree_text(key)},
                                                      {"name", jtree_text(jtree_get_text(node, "name", ""))}));
     }
-    return JTREE_OBJECT({"cluster", jtree_text(jtree_get_text(cluster, "identity", ""))},
+    return JTREE_OBJECT({"cluster", jtree_text(jtree_get_text(cluster, "cluster_id", ""))},
                         {"replicas", jtree_u64(count_replicas(cluster))}, {"keys", keys});
 }
 
@@ -78,7 +77,7 @@ int ctl_run_certificate_keys(struct ctl *ctl)
 {
     json_t *cluster = NULL;
     int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &cluster);
-    if (code == CTL_OK && jtree_get_text(cluster, "identity", NULL) == NULL)
+    if (code == CTL_OK && jtree_get_text(cluster, "cluster_id", NULL) == NULL)
         code = ctl_fail(CTL_UNREACHABLE, "the node is not part of a cluster yet");
     if (code == CTL_OK) {
         json_t *root = keys_json(cluster);

@@ -152,7 +152,7 @@ static void print_delete(const struct ctl *ctl, const char *verb, const struct j
     if (client_json_u64(node, "end_seq", 0) != 0)
         buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
                    (unsigned long long)client_json_u64(node, "end_seq", 0));
-    uint64_t already = client_json_u64(node, "already_deleted", 0);
+    uint64_t already = client_json_u64(node, "already_deleted_count", 0);
     if (already != 0)
         buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
                    already == 1 ? "was" : "were");

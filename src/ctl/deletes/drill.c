@@ -131,7 +131,7 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
     append_message(drill, BLOCKED, &body);
     buf_append_string(&body, "]}");
     int code = send_to(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
-    uint64_t ok = jtree_get_u64(reply, "ok", 0);
+    uint64_t ok = jtree_get_u64(reply, "ok_count", 0);
     *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
     if (code == CTL_OK && ok != stored)
         code =
@@ -323,7 +323,7 @@ static int set_block(const struct drill *drill, bool blocks)
         json_t *body = JTREE_OBJECT({"from_uid", jtree_text(drill->blocked_user)}, {"block", json_true()});
         code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
     } else {
-        buf_printf(&path, "/v1/users/%s/block", drill->blocked_user);
+        buf_printf(&path, "/v1/blocks/%s", drill->blocked_user);
         code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
     }
     json_decref(reply);

@@ -70,8 +70,8 @@ static void print_counts(const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
     print_filter(counts, out);
-    buf_printf(out, ": now %s in %s, %s", client_plural(jtree_get_u64(counts, "messages", 0), "message").text,
-               client_plural(jtree_get_u64(counts, "channels", 0), "channel").text,
+    buf_printf(out, ": now %s in %s, %s", client_plural(jtree_get_u64(counts, "message_count", 0), "message").text,
+               client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
 }
 
@@ -144,8 +144,8 @@ static int preview_lift(struct ctl *ctl)
 
     struct buf text = BUF_INIT;
     buf_printf(&text, "would delete %s in %s now, by retention rules, limits and ttls",
-               client_plural(jtree_get_u64(counts, "messages", 0), "message").text,
-               client_plural(jtree_get_u64(counts, "channels", 0), "channel").text);
+               client_plural(jtree_get_u64(counts, "message_count", 0), "message").text,
+               client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text);
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));

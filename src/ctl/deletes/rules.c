@@ -46,12 +46,13 @@ static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
  * asks for confirmation, unless the count is 0. */
 static int judge_counts(struct ctl *ctl, const json_t *counts, const char *question)
 {
-    uint64_t messages = jtree_get_u64(counts, "messages", 0), held = jtree_get_u64(counts, "held_messages", 0);
+    uint64_t messages = jtree_get_u64(counts, "message_count", 0),
+             held = jtree_get_u64(counts, "held_message_count", 0);
     struct buf text = BUF_INIT;
     int code = CTL_OK;
     buf_printf(&text, "would delete %s", client_plural(messages, "message").text);
-    if (json_object_get(counts, "channels") != NULL)
-        buf_printf(&text, " in %s", client_plural(jtree_get_u64(counts, "channels", 0), "channel").text);
+    if (json_object_get(counts, "channel_count") != NULL)
+        buf_printf(&text, " in %s", client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text);
     buf_append_string(&text, " now");
     if (held > 0)
         buf_printf(&text, ", and %s when a legal hold is lifted", client_plural(held, "message").text);

@@ -37,7 +37,7 @@ static void print_examples(const json_t *counts, struct buf *out)
         buf_printf(out, "%s%u/", i == 0 ? ": " : ", ", (unsigned)jtree_get_u64(channel, "channel_type", 0));
         client_append_plain(bytes_of_string(jtree_get_text(channel, "channel_id", "?")), out);
     }
-    if (examples != NULL && json_array_size(examples) < jtree_get_u64(counts, "channels", 0))
+    if (examples != NULL && json_array_size(examples) < jtree_get_u64(counts, "channel_count", 0))
         buf_append_string(out, ", ...");
 }
 
@@ -45,9 +45,9 @@ static void print_examples(const json_t *counts, struct buf *out)
 static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
-    buf_append_string(out, client_plural(jtree_get_u64(counts, "messages", 0), "message").text);
+    buf_append_string(out, client_plural(jtree_get_u64(counts, "message_count", 0), "message").text);
     print_sender(ctl, out);
-    buf_printf(out, " in %s, %s", client_plural(jtree_get_u64(counts, "channels", 0), "channel").text,
+    buf_printf(out, " in %s, %s", client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
     print_examples(counts, out);
 }
@@ -55,8 +55,8 @@ static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf
 /* Appends a line about what a legal hold keeps, if anything. A dry run does not count that among what it would delete. */
 static void print_held(const json_t *counts, struct buf *out)
 {
-    uint64_t messages = jtree_get_u64(counts, "held_messages", 0);
-    uint64_t channels = jtree_get_u64(counts, "held_empty_channels", 0);
+    uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
+    uint64_t channels = jtree_get_u64(counts, "held_empty_channel_count", 0);
     if (messages == 0 && channels == 0)
         return;
     if (!jtree_get_bool(counts, "dry_run", false)) {
@@ -74,9 +74,8 @@ int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *user = NULL;
-    buf_append_string(&path, "/v1/users/");
+    buf_append_string(&path, "/v1/blocks/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-    buf_append_string(&path, "/block");
     int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &user);
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, user, NULL);
@@ -133,7 +132,7 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, NULL);
-    buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "messages", 0), "message").text);
+    buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     print_sender(ctl, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
@@ -292,7 +291,7 @@ static void end_held(const struct ctl *ctl, const json_t *job)
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s" CTL_SALT_SUFFIX, ctl->flags.file);
     ctl_fail(CTL_OK, "%s deleted, which the nodes now purge; when no hold covers the rest, repeat this command",
-             client_plural(jtree_get_u64(job, "messages", 0), "message").text);
+             client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (remove(buf_string(&path)) != 0)
         ctl_fail(CTL_OK, "before that, remove %s", buf_string(&path));
     buf_done(&path);
@@ -334,7 +333,7 @@ static void report_newer(struct ctl *ctl, json_t *selector)
     if (ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"), NULL, &counts) !=
         CTL_OK) {
         ctl_fail(CTL_OK, "messages that came after the job began may remain: check with 'messages count'");
-    } else if (jtree_get_u64(counts, "messages", 0) > 0) {
+    } else if (jtree_get_u64(counts, "message_count", 0) > 0) {
         print_counts(ctl, counts, &text);
         ctl_fail(CTL_OK, "these came after the job began, and remain: %s", buf_string(&text));
         ctl_fail(CTL_OK, "to erase them too, repeat the command with another --file");

@@ -91,7 +91,7 @@ static int add_end(struct export *export, bool is_hole)
 }
 
 /* Writes the line of one message or gap. Damaged messages are lost but were not deleted, so they are written as
- * "skipped". */
+ * "skipped_range". */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
@@ -105,8 +105,8 @@ static void write_item(const struct ctl_item *item, void *arg)
     } else {
         export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
         buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
-                   strcmp(item->gap, "deleted") == 0 ? "deleted" : "skipped", (unsigned long long)item->start,
-                   (unsigned long long)item->end);
+                   strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range",
+                   (unsigned long long)item->start, (unsigned long long)item->end);
     }
     if (item->end == export->to_seq)
         export->code = add_end(export, item->gap != NULL);
@@ -295,7 +295,7 @@ static int take_line(struct export_download *stream, struct bytes line)
     const char *cursor = client_json_text(root, "cursor", NULL);
     if (client_json_bool(root, "done", false)) {
         stream->is_done = true;
-        stream->total = client_json_u64(root, "messages", 0);
+        stream->total = client_json_u64(root, "message_count", 0);
     } else if (cursor == NULL) {
         code = ctl_fail(CTL_REFUSED, "a line of the export has no cursor");
     } else {

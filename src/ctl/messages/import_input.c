@@ -240,9 +240,9 @@ static void set_import_position(const struct import *import, const struct jvalue
 /* Returns the item for the current line, with its seqs if it has any. */
 static struct import_item begin_item(struct import *import, const struct jvalue *line, struct import_target *target)
 {
-    const struct jvalue *hole = jvalue_find(line, "deleted");
+    const struct jvalue *hole = jvalue_find(line, "deleted_range");
     if (hole == NULL)
-        hole = jvalue_find(line, "skipped");
+        hole = jvalue_find(line, "skipped_range");
     uint64_t seq = client_json_u64(line, "message_seq", 0);
     struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
     if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)

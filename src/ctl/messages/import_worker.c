@@ -75,7 +75,7 @@ static struct bytes next_line(struct bytes *rest)
 
 static void take_result(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
-    bool is_deleted = client_json_bool(result, "deleted", false);
+    bool is_deleted = client_json_bool(result, "is_deleted", false);
     if (import_is_dry_run(worker->import))
         import_predict(worker, item);
     else if (!client_json_bool(result, "duplicate", false))

@@ -230,7 +230,7 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     json_t *reply = NULL;
     json_object_set_new(body, "dry_run", json_true());
     int code = call(setting, CLIENT_PUT, path, body, &reply);
-    unsigned long long messages = jtree_get_u64(reply, "messages", 0);
+    unsigned long long messages = jtree_get_u64(reply, "message_count", 0);
     json_object_del(body, "dry_run");
     json_decref(reply);
     if (code != CTL_OK || messages == 0)

@@ -96,12 +96,12 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
         json_decref(cluster);
         return false;
     }
-    const json_t *slots = json_object_get(cluster, "slots");
-    uint64_t total = jtree_get_u64(slots, "total", 0);
-    uint64_t led = jtree_get_u64(slots, "with_leader", 0);
-    uint64_t degraded = jtree_get_u64(slots, "degraded", 0);
+    uint64_t total = jtree_get_u64(cluster, "slot_count", 0);
+    uint64_t led = jtree_get_u64(cluster, "led_slot_count", 0);
+    uint64_t degraded = jtree_get_u64(cluster, "degraded_slot_count", 0);
     const json_t *copies = json_object_get(cluster, "copies");
-    unsigned long long copies_up = jtree_get_u64(copies, "up", 0), copies_wanted = jtree_get_u64(copies, "wanted", 0);
+    unsigned long long copies_up = jtree_get_u64(copies, "up_count", 0),
+                       copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
     uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
     if (status == 200 && degraded == 0) {

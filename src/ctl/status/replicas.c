@@ -23,7 +23,7 @@ static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
         .is_known = jtree_get_u64(replica, "match_index", UINT64_MAX) != UINT64_MAX,
         .match_index = jtree_get_u64(replica, "match_index", 0),
         .applied_index = jtree_get_u64(replica, "applied_index", 0),
-        .lag = jtree_get_u64(replica, "lag", 0),
+        .lag = jtree_get_u64(replica, "lag_count", 0),
         .role = jtree_get_text(replica, "role", "-"),
         .state = jtree_get_text(replica, "state", "-"),
         .checked = jtree_get_text(replica, "checked", "-"),
@@ -77,7 +77,7 @@ json_t *ctl_replica_json(const struct ctl_replica *replica)
                         {"role", jtree_text(replica->role)}, {"state", jtree_text(replica->state)},
                         {"match_index", jtree_known(replica->is_known, replica->match_index)},
                         {"applied_index", jtree_known(replica->is_known, replica->applied_index)},
-                        {"lag", jtree_known(replica->is_known, replica->lag)},
+                        {"lag_count", jtree_known(replica->is_known, replica->lag)},
                         {"checked", jtree_text(replica->checked)}, {"transfer", transfer});
 }
 

@@ -74,10 +74,9 @@ static int compare_lagging(const void *a, const void *b)
 
 static void judge(struct overview *overview)
 {
-    const json_t *slots = json_object_get(overview->cluster, "slots");
-    overview->slots_total = jtree_get_u64(slots, "total", 0);
-    overview->led = jtree_get_u64(slots, "with_leader", 0);
-    uint64_t here = jtree_get_u64(slots, "degraded", 0);
+    overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
+    overview->led = jtree_get_u64(overview->cluster, "led_slot_count", 0);
+    uint64_t here = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
     uint64_t everywhere = ctl_count_degraded(overview->slots);
     overview->degraded = MAX(here, everywhere);
     JTREE_EACH (node, overview->nodes)
@@ -127,7 +126,7 @@ static void print_sums(const json_t *root, struct buf *out)
         entries += jtree_get_u64(slot, "log_count", 0);
         bytes += jtree_get_u64(slot, "log_bytes", 0);
         deletes += jtree_get_u64(slot, "delete_log_count", 0);
-        channels += jtree_get_u64(slot, "channels", 0);
+        channels += jtree_get_u64(slot, "channel_count", 0);
     }
     buf_printf(out, "logs      %s in %s; %s; %s\n", client_plural(entries, "entry").text, client_size_text(bytes, size),
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
@@ -136,7 +135,7 @@ static void print_sums(const json_t *root, struct buf *out)
 static void print_replicas(const json_t *cluster, struct buf *out)
 {
     const json_t *copies = json_object_get(cluster, "copies");
-    unsigned long long up = jtree_get_u64(copies, "up", 0), wanted = jtree_get_u64(copies, "wanted", 0);
+    unsigned long long up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
     buf_printf(out, "replicas  %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
 }
 
@@ -234,7 +233,9 @@ static void print_overdue(const struct overview *overview, struct buf *out)
             buf_printf(out, ", slot %llu", (unsigned long long)slot);
         buf_append_string(out, ": ");
         ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
-        const char *reason = jtree_get_text(item, "blocked_by", "");
+        const char *reason = json_string_value(json_array_get(json_object_get(item, "blocked_by"), 0));
+        if (reason == NULL)
+            reason = "";
         buf_printf(out, " late; %s (blocked by %s)\n", ctl_plain_reason(reason), reason);
         head = "          ";
     }
@@ -273,8 +274,8 @@ static void print_nodes(const struct overview *overview, struct buf *out)
         ctl_add_text(table, node, "name");
         client_table_addf(table, "%s", problem == NULL ? "yes" : "NO");
         ctl_add_text(table, node, "state");
-        ctl_add_u64(table, node, "slots");
-        ctl_add_u64(table, node, "leaders");
+        ctl_add_u64(table, node, "slot_count");
+        ctl_add_u64(table, node, "leader_count");
         add_lag(table, &overview->totals, id);
         ctl_add_text(table, node, "version");
         ctl_add_text(table, node, "http_address");
@@ -325,7 +326,7 @@ static void print_overview(const struct overview *overview, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
-    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_id", "-"),
+    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_name", "-"),
                jtree_get_text(overview->cluster, "version", "-"), time,
                overview->is_healthy ? "healthy" : "NOT HEALTHY");
     buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
@@ -370,7 +371,7 @@ static json_t *overview_json(const struct overview *overview)
         JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
                      {"max_lag", jtree_known(unknown == 0, totals->max_lag)});
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
-                        {"cluster_id", jtree_text(jtree_get_text(overview->cluster, "cluster_id", ""))},
+                        {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
                         {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
                         {"copies", member_or_null(overview->cluster, "copies")},
                         {"last_backup", member_or_null(overview->cluster, "last_backup")},

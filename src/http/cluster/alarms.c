@@ -28,8 +28,8 @@ static json_t *alarm_json(node_id node, const struct node_alarm *alarm)
         json_array_append_new(slots, jtree_u64(alarm->slots[i]));
     return JTREE_OBJECT({"id", id_json(node, kind)}, {"kind", jtree_text(kind)}, {"node", jtree_u64(node)},
                         {"active", json_boolean(alarm->active)}, {"since", jtree_u64(alarm->since_ms)},
-                        {"last", jtree_u64(alarm->last_ms)}, {"count", jtree_u64(alarm->count)}, {"slots", slots},
-                        {"detail", jtree_text(alarm->detail)});
+                        {"last", jtree_u64(alarm->last_ms)}, {"count", jtree_u64(alarm->count)},
+                        {"diverged_slots", slots}, {"detail", jtree_text(alarm->detail)});
 }
 
 static const char *const work_names[NODE_WORKS] = {
@@ -39,9 +39,12 @@ static const char *const work_names[NODE_WORKS] = {
 
 static json_t *overdue_json(node_id node, const char *work, const struct node_overdue *item)
 {
+    json_t *blocked_by = json_array();
+    json_array_append_new(blocked_by, jtree_text(item->blocked_by));
+
     return JTREE_OBJECT({"id", id_json(node, work)}, {"work", jtree_text(work)}, {"node", jtree_u64(node)},
                         {"slot", jtree_known(item->slot >= 0, (uint64_t)item->slot)},
-                        {"overdue_ms", jtree_u64(item->ms)}, {"blocked_by", jtree_text(item->blocked_by)});
+                        {"overdue_ms", jtree_u64(item->ms)}, {"blocked_by", blocked_by});
 }
 
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics)

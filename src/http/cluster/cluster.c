@@ -34,11 +34,10 @@ static json_t *peer_json(const struct node_peer *peer)
     return JTREE_OBJECT({"id", jtree_u64(peer->id)}, {"name", jtree_text(peer->name)},
                         {"state", jtree_text(peer_state(peer))}, {"self", json_boolean(peer->self)},
                         {"address", jtree_text(peer->address)}, {"http_address", jtree_text(peer->http_address)},
-                        {"slots", jtree_u64(peer->slots)}, {"leaders", jtree_u64(peer->leaders)},
+                        {"slot_count", jtree_u64(peer->slots)}, {"leader_count", jtree_u64(peer->leaders)},
                         {"version", jtree_nonempty(peer->version)},
-                        {"feature_level", jtree_nonzero(peer->feature_level)}, {"learner", json_boolean(peer->learner)},
-                        {"leaving", json_boolean(peer->leaving)}, {"zone", jtree_text(peer->zone)},
-                        {"refused", is_refused ? jtree_text(peer->refusal) : NULL},
+                        {"feature_level", jtree_nonzero(peer->feature_level)}, {"leaving", json_boolean(peer->leaving)},
+                        {"zone", jtree_text(peer->zone)}, {"refused", is_refused ? jtree_text(peer->refusal) : NULL},
                         {"last_contact_ms", jtree_known(had_contact, peer->last_contact_ms)});
 }
 
@@ -62,17 +61,16 @@ static json_t *last_backup_json(const struct node *node, enum node_backup_kind k
 static json_t *cluster_json(struct request *req, const struct node_cluster *cluster)
 {
     struct node_copies copies = node_get_copies(http_node(req->http));
-    json_t *slots =
-        JTREE_OBJECT({"total", jtree_u64(cluster->slots_total)}, {"with_leader", jtree_u64(cluster->slots_with_leader)},
-                     {"degraded", jtree_u64(cluster->slots_degraded)});
-    return JTREE_OBJECT({"cluster_id", jtree_text(cluster->cluster_id)},
-                        {"identity", jtree_nonempty(cluster->identity)},
-                        {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
-                        {"copies", JTREE_OBJECT({"up", jtree_u64(copies.up)}, {"wanted", jtree_u64(copies.wanted)})},
-                        {"last_backup", last_backup_json(http_node(req->http), NODE_BACKUP_ANY)},
-                        {"last_full_backup", last_backup_json(http_node(req->http), NODE_BACKUP_FULL)},
-                        {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
-                        {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)});
+    return JTREE_OBJECT(
+        {"cluster_name", jtree_text(cluster->cluster_id)}, {"cluster_id", jtree_nonempty(cluster->identity)},
+        {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
+        {"copies", JTREE_OBJECT({"up_count", jtree_u64(copies.up)}, {"wanted_count", jtree_u64(copies.wanted)})},
+        {"last_backup", last_backup_json(http_node(req->http), NODE_BACKUP_ANY)},
+        {"last_full_backup", last_backup_json(http_node(req->http), NODE_BACKUP_FULL)},
+        {"slot_count", jtree_u64(cluster->slots_total)}, {"led_slot_count", jtree_u64(cluster->slots_with_leader)},
+        {"degraded_slot_count", jtree_u64(cluster->slots_degraded)},
+        {"feature_level", jtree_u64(cluster->feature_level)}, {"served_by", jtree_u64(cluster->self)},
+        {"version", jtree_text(LETHE_VERSION)});
 }
 
 static json_t *report_json(const struct node_report *report)
@@ -110,7 +108,7 @@ void cluster_run(struct request *req)
 /* ---- slots ---------------------------------------------------------------------------------------- */
 static json_t *transfer_json(const struct node_replica *replica)
 {
-    return JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)}, {"rows", jtree_u64(replica->transfer_rows)},
+    return JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)}, {"row_count", jtree_u64(replica->transfer_rows)},
                         {"total_bytes", jtree_u64(replica->transfer_total_bytes)},
                         {"eta_ms", jtree_nonzero(replica->transfer_eta_ms)});
 }
@@ -137,7 +135,7 @@ static json_t *replica_json(const struct node_replica *replica)
         {"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
         {"match_index", jtree_known(!replica->unheard, replica->match_index)},
         {"applied_index", jtree_known(!replica->unheard, replica->applied_index)},
-        {"state", jtree_text(states[replica->state])}, {"lag", jtree_known(!replica->unheard, replica->lag)},
+        {"state", jtree_text(states[replica->state])}, {"lag_count", jtree_known(!replica->unheard, replica->lag)},
         {"checked", jtree_text(checked[replica->checked])}, {"checked_index", jtree_nonzero(replica->checked_index)},
         {"transfer", has_transfer ? transfer_json(replica) : NULL});
 }
@@ -161,7 +159,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
                         {"delete_log_count", jtree_known(slot->has_counts, slot->delete_log_count)},
                         {"digest", slot->has_counts ? jtree_text(digest) : json_null()},
                         {"digest_index", jtree_known(slot->has_counts, slot->digest_index)},
-                        {"channels", jtree_known(slot->has_counts, slot->channels)},
+                        {"channel_count", jtree_known(slot->has_counts, slot->channels)},
                         {"replica_state", jtree_text(node_slot_state_slug(slot))},
                         {"undecided", json_boolean(slot->undecided)}, {"degraded", json_boolean(slot->degraded)},
                         {"view", jtree_text(whose)}, {"replicas", replicas});

@@ -254,9 +254,9 @@ static json_t *details_of(const struct job_sum *job)
     struct fields given = delete_origin_given(&job->first.origin);
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
-        {"messages", jtree_u64(job->messages)}, {"held_messages", jtree_u64(job->held_messages)},
-        {"deletes", jtree_u64(job->deletes)},
-        {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
+        {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
+        {"delete_count", jtree_u64(job->deletes)},
+        {"before_timestamp", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
         {"channel_type", type_filter_is_set(selected->channel_type)
                              ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))
                              : NULL},

@@ -12,7 +12,7 @@ request_handler transfer_leader_run;
 request_handler leaders_balance_run, compact_log_run;
 request_handler full_sync_run, collect_delete_log_run, config_run;
 /* nodes.c */
-request_handler nodes_add_run, nodes_promote_run, nodes_drain_run, nodes_undrain_run;
+request_handler nodes_add_run, nodes_drain_run, nodes_undrain_run;
 request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_finalize_run;
 /* jobs.c, node_jobs.c */
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
@@ -26,8 +26,8 @@ void slots_check_stop(struct request *req, request_handler *on_safe);
 
 /* health.c, metrics.c */
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
-/* last_backup.c: a part of the route of snapshot_run */
-request_handler backup_saved_run;
+/* last_backup.c */
+request_handler backup_confirm_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;
 /* snapshot.c */

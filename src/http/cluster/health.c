@@ -21,7 +21,7 @@ void livez_run(struct request *req)
 }
 
 /* ---- readyz --------------------------------------------------------------------------------------- */
-static const char *const check_names[NODE_READY_CHECKS] = {"store", "cluster", "leaders", "replicas", "draining"};
+static const char *const check_names[NODE_READY_CHECKS] = {"store", "cluster", "leaders", "replicas", "stopping"};
 
 struct ready_check {
     bool is_excluded;
@@ -42,7 +42,7 @@ static enum err read_excluded(struct request *req, struct ready_check *checks, s
             i++;
         if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
-                           "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'draining'");
+                           "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
         checks[i].is_excluded = true;
         start = end + 1;
     }

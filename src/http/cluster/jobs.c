@@ -67,7 +67,7 @@ static json_t *summary_json(const struct job_view *job)
         {"progress", jtree_real((double)thousandths / 1000, 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
         {"cancellable", json_boolean(is_cancellable)}, {"created_at", jtree_nonzero(job->created_ms)},
         {"started_at", jtree_nonzero(job->started_ms)}, {"ended_at", jtree_nonzero(job->ended_ms)},
-        {"detail", has_detail ? jtree_text(job->detail) : NULL}, {"items_count", jtree_u64(job->items_count)});
+        {"detail", has_detail ? jtree_text(job->detail) : NULL}, {"item_count", jtree_u64(job->items_count)});
     if (job->details != NULL)
         json_object_update_new(json, job->details);
     return json;
@@ -99,7 +99,7 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 void job_reply(struct request *req, const struct job_view *job)
 {
     json_t *json = summary_json(job);
-    json_object_set_new(json, "items_left_out", jtree_u64(job->items_left_out));
+    json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out));
     jtree_append_take(&req->out, json);
     req->out.len--; /* removes the closing brace */
     buf_append_string(&req->out, ",\"items\":[");

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/admin/snapshot?saved=IDENTITY: a client reports that it has saved a complete backup. No node can know that
+/* POST /v1/admin/backup:confirm: a client reports that it has saved a complete backup. No node can know that
  * by itself: the slots may come from different nodes, and the client may fail to write them. */
 #include "http/cluster/handlers.h"
+#include "http/request/access.h"
+#include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
 static void reply_when_stored(struct request *req, enum node_backup_kind kind, void (*again)(struct request *req))
@@ -25,29 +27,42 @@ static void await_full(struct request *req)
     reply_when_stored(req, NODE_BACKUP_FULL, await_full);
 }
 
-static enum err check_identity(struct request *req, struct why *why)
+static enum err check_identity(struct request *req, const struct jvalue *body, struct why *why)
 {
     struct bytes identity = BYTES_NONE;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    enum err err = query_text(&req->query, "saved", NODE_IDENTITY_SIZE - 1, &identity, why);
+    enum err err = json_fields_name(body, "cluster_id", &identity, why);
     if (err != OK)
         return err;
+    if (identity.len == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'cluster_id' is needed: the id of the cluster in the backup");
+
     node_get_cluster(http_node(req->http), cluster);
     if (cluster->rejection != OK)
         return why_set(why, cluster->rejection, "%s", err_sentence(cluster->rejection));
     if (cluster->identity[0] == '\0')
         return why_set(why, ERR_UNREADY, "this node belongs to no cluster yet");
     if (!bytes_is_equal(identity, bytes_of_string(cluster->identity)))
-        return why_set(why, ERR_CONFLICT, "'saved' must be the identity of this cluster, %s", cluster->identity);
+        return why_set(why, ERR_CONFLICT, "'cluster_id' must be the id of this cluster, %s", cluster->identity);
     return OK;
 }
 
-void backup_saved_run(struct request *req)
+void backup_confirm_run(struct request *req)
 {
     struct why why = {.err = OK};
+    const struct jvalue *body = NULL;
     bool is_full = false;
-    if (query_bool(&req->query, "full", &is_full, &why) != OK || check_identity(req, &why) != OK) {
-        reply_problem(req, why.err, &why);
+
+    /* Only a token that can get a backup may say that it has one. */
+    enum err err = access_check_role(req, ROLE_READ, &why);
+    if (err == OK)
+        err = json_fields_parse(req, &body, &why);
+    if (err == OK)
+        err = json_fields_bool(body, "full", &is_full, &why);
+    if (err == OK)
+        err = check_identity(req, body, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
         return;
     }
 

@@ -45,8 +45,8 @@ static void finish(struct request *req)
         json_object_set_new(after, node, jtree_u64(count->after));
     }
     reply_json_take(req, 200,
-                    JTREE_OBJECT({"dry_run", json_boolean(balance->is_dry_run)}, {"moves", moves}, {"before", before},
-                                 {"after", after}));
+                    JTREE_OBJECT({"dry_run", json_boolean(balance->is_dry_run)}, {"moves", moves},
+                                 {"leaders_before", before}, {"leaders_after", after}));
 }
 
 static void count_failed(struct node_leader_plan *plan, const struct node_leader_move *move)

@@ -21,8 +21,6 @@ static const char *kind_of(const struct node_operation *operation)
     switch ((enum node_member_what)operation->what) {
     case NODE_MEMBER_ADD:
         return operation->replaced != 0 ? "replace_node" : "add_node";
-    case NODE_MEMBER_PROMOTE:
-        return "promote_node";
     case NODE_MEMBER_DRAIN:
         return "drain_node";
     case NODE_MEMBER_UNDRAIN:
@@ -30,6 +28,7 @@ static const char *kind_of(const struct node_operation *operation)
     case NODE_MEMBER_REMOVE:
         return "remove_node";
     case NODE_MEMBER_PLAN:
+    case NODE_MEMBER_PROMOTE: /* no route asks for it */
     case NODE_MEMBER_CANCEL:
     case NODE_MEMBER_FINALIZE:
     case NODE_MEMBER_WHATS:

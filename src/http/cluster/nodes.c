@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that add, promote, drain and remove nodes, and that show or replan the placement of slots. A change is
+/* The routes that add, drain and remove nodes, and that show or replan the placement of slots. A change is
  * stored and answered with 202. It is complete when the placement reports all slots as settled. */
 #include <stdlib.h>
 
@@ -18,16 +18,16 @@ static const char *state_name(const struct node_placed *node)
     case NODE_PLACED_LEAVING:
         return "leaving";
     default:
-        return node->learner ? "learner" : "active";
+        return "active";
     }
 }
 
 static json_t *placed_json(const struct node_placed *node)
 {
     return JTREE_OBJECT({"id", jtree_u64(node->id)}, {"name", jtree_text(node->name)},
-                        {"state", jtree_text(state_name(node))}, {"learner", json_boolean(node->learner)},
-                        {"zone", jtree_text(node->zone)}, {"slots_before", jtree_u64(node->slots_before)},
-                        {"slots_after", jtree_u64(node->slots_after)});
+                        {"state", jtree_text(state_name(node))}, {"zone", jtree_text(node->zone)},
+                        {"old_slot_count", jtree_u64(node->slots_before)},
+                        {"new_slot_count", jtree_u64(node->slots_after)});
 }
 
 static json_t *placement_json(const struct node_placement *placement, const char *job)
@@ -38,15 +38,15 @@ static json_t *placement_json(const struct node_placement *placement, const char
     for (uint32_t i = 0; i < placement->moves_count; i++) {
         const struct node_move *move = &placement->moves[i];
         json_array_append_new(moves, JTREE_OBJECT({"slot", jtree_u64(move->slot)},
-                                                  {"from", jtree_u64s(move->from, move->from_count)},
-                                                  {"to", jtree_u64s(move->to, move->to_count)}));
+                                                  {"from_nodes", jtree_u64s(move->from, move->from_count)},
+                                                  {"to_nodes", jtree_u64s(move->to, move->to_count)}));
     }
-    json_t *slots = JTREE_OBJECT({"total", jtree_u64(placement->slots)}, {"settled", jtree_u64(placement->settled)});
     return JTREE_OBJECT(
         {"revision", jtree_u64(placement->revision)}, {"replica_count", jtree_u64(placement->replica_count)},
-        {"replicas_up", jtree_u64(placement->replicas_up)},
+        {"up_replica_count", jtree_u64(placement->replicas_up)},
         {"done", json_boolean(placement->settled == placement->slots)}, {"job", jtree_nonempty(job)},
-        {"feature_level", jtree_u64(placement->feature_level)}, {"slots", slots}, {"nodes", nodes}, {"moves", moves});
+        {"feature_level", jtree_u64(placement->feature_level)}, {"slot_count", jtree_u64(placement->slots)},
+        {"settled_slot_count", jtree_u64(placement->settled)}, {"nodes", nodes}, {"moves", moves});
 }
 
 static void answer(struct request *req, int status)
@@ -103,11 +103,7 @@ static enum err read_add(struct request *req, struct node_member_change *change,
     if (err == OK)
         err = json_fields_text(body, "zone", change->zone, sizeof(change->zone), why);
     if (err == OK)
-        err = json_fields_bool(body, "learner", &change->learner, why);
-    if (err == OK)
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
-    if (err == OK && change->learner && replaces != 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "a learner cannot replace a node, because it holds no voting replicas");
     change->replaces = (node_id)replaces;
     return err;
 }
@@ -143,11 +139,6 @@ static void change_one(struct request *req, enum node_member_what what)
         reply_problem(req, err, &why);
     else
         request_change(req, &change);
-}
-
-void nodes_promote_run(struct request *req)
-{
-    change_one(req, NODE_MEMBER_PROMOTE);
 }
 
 void nodes_drain_run(struct request *req)

@@ -43,7 +43,7 @@ static void write_collected(struct buf *out, uint32_t slot, const struct node_ad
 {
     jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"floor_before", jtree_u64(admin->floor_before)},
                                         {"floor_after", jtree_u64(admin->floor_after)},
-                                        {"removed", jtree_u64(admin->removed)},
+                                        {"removed_count", jtree_u64(admin->removed)},
                                         {"held_by", jtree_u64s(admin->held_by, admin->held_by_count)}));
 }
 

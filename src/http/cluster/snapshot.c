@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/admin/snapshot streams a full or differential backup (snapshot/snapshot.h) from this node's store.
+/* GET /v1/admin/backup streams a full or differential backup (snapshot/snapshot.h) from this node's store.
  *
  * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
  * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
@@ -148,19 +148,13 @@ void snapshot_run(struct request *req)
     struct why why = {.err = OK};
     bool has_slot = query_has(&req->query, "slot");
     uint64_t slot = 0;
-    stream->head.is_differential = query_has(&req->query, "since");
+    stream->head.is_differential = query_has(&req->query, "since_index");
     /* A snapshot has messages and names, so the token needs the role read in addition to admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
-    if (err == OK && query_has(&req->query, "saved")) {
-        backup_saved_run(req);
-        return;
-    }
-    if (err == OK && query_has(&req->query, "full"))
-        err = why_set(&why, ERR_BAD_PARAMETER, "'full' needs 'saved'");
     if (err == OK)
-        err = query_number(&req->query, "since", 0, INT64_MAX, &stream->head.since, &why);
+        err = query_number(&req->query, "since_index", 0, INT64_MAX, &stream->head.since, &why);
     if (err == OK && stream->head.is_differential && !has_slot)
-        err = why_set(&why, ERR_BAD_PARAMETER, "'since' needs 'slot', because each slot has its own log indexes");
+        err = why_set(&why, ERR_BAD_PARAMETER, "'since_index' needs 'slot', because each slot has its own log indexes");
     if (err == OK)
         err = query_number(&req->query, "slot", 0, node_slot_count(node) - 1, &slot, &why);
     if (err == OK && !has_slot)

@@ -310,8 +310,8 @@ static void write_results(struct request *req, const struct batch_request *batch
             buf_put_u8(&req->out, '\n');
     }
     buf_append_string(&req->out, lines ? "{\"done\":true" : "]");
-    jwrite_member_u64(&req->out, "ok", ok);
-    jwrite_member_u64(&req->out, "failed", batch->items_count - ok);
+    jwrite_member_u64(&req->out, "ok_count", ok);
+    jwrite_member_u64(&req->out, "failed_count", batch->items_count - ok);
     buf_append_string(&req->out, lines ? "}\n" : "}");
     reply_send(req, 200, lines ? MEDIA_NDJSON : MEDIA_JSON);
 }

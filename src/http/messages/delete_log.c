@@ -308,7 +308,7 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     if (delete_is_edit(&record->origin))
         jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
-    jwrite_member_u64(out, "already_deleted", record->already_deleted);
+    jwrite_member_u64(out, "already_deleted_count", record->already_deleted);
     jwrite_member_bool(out, "erase", record->origin.erases);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_member_u64(out, "slot", record->slot);

@@ -40,7 +40,7 @@ static bool has_applied(const struct request *req, const struct node_slot *slot,
 static void write_nodes(struct request *req, const struct node_slot *slot, uint64_t log_index, bool applied)
 {
     struct buf *out = &req->out;
-    jwrite_key(out, applied ? "applied" : "pending");
+    jwrite_key(out, applied ? "applied_nodes" : "pending_nodes");
     buf_put_u8(out, '[');
     for (uint32_t i = 0; i < slot->voters_count + slot->learners_count; i++) {
         node_id node = i < slot->voters_count ? slot->voters[i] : slot->learners[i - slot->voters_count];
@@ -58,11 +58,8 @@ void delete_reply_write_replicas(struct request *req, uint64_t log_index)
     bool has_slot = node_get_slot_without_counts(http_node(req->http), req->slot, slot);
     assert(has_slot);
     (void)has_slot;
-    jwrite_key(&req->out, "replicas");
-    buf_put_u8(&req->out, '{');
     write_nodes(req, slot, log_index, true);
     write_nodes(req, slot, log_index, false);
-    buf_put_u8(&req->out, '}');
 }
 
 void delete_reply_write_purged(struct buf *buf, bool is_new)

@@ -10,7 +10,7 @@
 void delete_reply_write_range(struct buf *buf, struct range range);
 /* Writes a member with a list of ranges. */
 void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count);
-/* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the request's slot that
+/* Writes the members "applied_nodes" and "pending_nodes": the nodes with a replica of the request's slot that
  * are known to have applied log_index, and the others. req->call must be the command that wrote log_index. */
 void delete_reply_write_replicas(struct request *req, uint64_t log_index);
 /* Writes the member "purged_everywhere", which the status of a delete and of a job also has. is_new: this request has

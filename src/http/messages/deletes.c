@@ -220,7 +220,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
     jwrite_member_u64(out, "end_seq", result->end_seq);
     delete_reply_write_ranges(out, "ranges", result->ranges, result->ranges_count);
     jwrite_member_u64(out, "deleted_count", result->deleted_count);
-    jwrite_member_u64(out, "already_deleted", result->already_deleted);
+    jwrite_member_u64(out, "already_deleted_count", result->already_deleted);
     delete_reply_write_purged(out, log_index != 0);
     jwrite_member_u64(out, "first_seq", result->first_seq);
     jwrite_member_u64(out, "last_seq", result->last_seq);
@@ -426,7 +426,7 @@ void delete_run(struct request *req)
     start(req, state, read_body(req, state, &why), &why);
 }
 
-void delete_channel_run(struct request *req)
+void clear_channel_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);

@@ -37,13 +37,13 @@ static void write_page(struct export *export, const struct msg_page *page, struc
         while (holes_at < page->deleted_count && (is_end || page->deleted[holes_at].start < page->messages[i].seq)) {
             struct range hole = page->deleted[holes_at++];
             export->deleted += hole.end - hole.start + 1;
-            write_hole(out, "deleted", hole);
+            write_hole(out, "deleted_range", hole);
         }
         for (; damaged_at < page->damaged_count && (is_end || page->damaged[damaged_at].start < page->messages[i].seq);
              damaged_at++) {
             struct range hole = page->damaged[damaged_at];
             export->damaged += hole.end - hole.start + 1;
-            write_hole(out, "damaged", hole);
+            write_hole(out, "damaged_range", hole);
         }
         if (is_end)
             break;
@@ -56,10 +56,10 @@ static void write_page(struct export *export, const struct msg_page *page, struc
 static void write_end(const struct export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");
-    jwrite_member_u64(out, "messages", export->messages);
-    jwrite_member_u64(out, "deleted", export->deleted);
+    jwrite_member_u64(out, "message_count", export->messages);
+    jwrite_member_u64(out, "deleted_count", export->deleted);
     if (export->damaged > 0)
-        jwrite_member_u64(out, "damaged", export->damaged);
+        jwrite_member_u64(out, "damaged_count", export->damaged);
     jwrite_member_u64(out, "last_seq", export->to);
     buf_append_string(out, "}\n");
 }

@@ -187,8 +187,8 @@ static void write_counts(struct request *req)
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "dry_run", true);
-    jwrite_member_u64(&req->out, "channels", state->channels);
-    jwrite_member_u64(&req->out, "messages", state->messages);
+    jwrite_member_u64(&req->out, "channel_count", state->channels);
+    jwrite_member_u64(&req->out, "message_count", state->messages);
     jwrite_member_u64(&req->out, "bytes", state->bytes);
     end_reply(req);
 }
@@ -320,8 +320,8 @@ static void write_expired(struct request *req)
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "dry_run", true);
-    jwrite_member_u64(&req->out, "channels", state->update.counted.channels);
-    jwrite_member_u64(&req->out, "messages", state->update.counted.messages);
+    jwrite_member_u64(&req->out, "channel_count", state->update.counted.channels);
+    jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
     end_reply(req);
 }
 

@@ -251,13 +251,13 @@ static enum err read_original(struct request *req, struct message_input *item, c
     return err == OK ? OK : keep_why(req, item, &why);
 }
 
-/* Reads an imported range of seqs without messages. hole is the object's member 'deleted' or 'skipped'. */
+/* Reads an imported range of seqs without messages. hole is the object's member 'deleted_range' or 'skipped_range'. */
 static enum err read_hole(struct request *req, struct message_input *item, const struct jvalue *object,
                           const struct jvalue *hole, struct why *why)
 {
     struct command_original *original = &item->original;
     const char *name = arena_string(&req->arena, hole->key);
-    original->is_skipped = strcmp(name, "skipped") == 0;
+    original->is_skipped = strcmp(name, "skipped_range") == 0;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (member != hole && !words_has("channel_type channel_id timestamp import_position", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
@@ -303,8 +303,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (err != OK)
         return keep_why(req, item, &why);
     err = with_channel ? read_channel(req, item, value) : OK;
-    const struct jvalue *hole = jvalue_find(value, "deleted");
-    hole = hole != NULL ? hole : jvalue_find(value, "skipped");
+    const struct jvalue *hole = jvalue_find(value, "deleted_range");
+    hole = hole != NULL ? hole : jvalue_find(value, "skipped_range");
     if (err == OK && hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : keep_why(req, item, &why);
     if (err == OK)
@@ -408,7 +408,7 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
     at = digits_put(at, result->timestamp_ms);
     at = result->duplicate ? LITERAL_PUT(at, ",\"duplicate\":true") : LITERAL_PUT(at, ",\"duplicate\":false");
     if (result->deleted)
-        at = LITERAL_PUT(at, ",\"deleted\":true");
+        at = LITERAL_PUT(at, ",\"is_deleted\":true");
     at = LITERAL_PUT(at, ",\"slot\":");
     at = digits_put(at, item->slot);
     at = LITERAL_PUT(at, ",\"log_index\":");

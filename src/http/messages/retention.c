@@ -52,8 +52,8 @@ static void write_limits(struct request *req, const struct limits *limits, const
     retention_limits_write(out, &limits->own, false);
     if (counted != NULL) {
         jwrite_member_bool(out, "dry_run", true);
-        jwrite_member_u64(out, "messages", counted->messages);
-        jwrite_member_u64(out, "held_messages", counted->held_messages);
+        jwrite_member_u64(out, "message_count", counted->messages);
+        jwrite_member_u64(out, "held_message_count", counted->held_messages);
     }
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);

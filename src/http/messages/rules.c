@@ -96,9 +96,9 @@ static void show_counts(struct request *req)
     const struct rules *state = req->state;
     write_rule(&req->out, &state->rule);
     jwrite_member_bool(&req->out, "dry_run", true);
-    jwrite_member_u64(&req->out, "messages", state->update.counted.messages);
-    jwrite_member_u64(&req->out, "channels", state->update.counted.channels);
-    jwrite_member_u64(&req->out, "held_messages", state->update.counted.held_messages);
+    jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
+    jwrite_member_u64(&req->out, "channel_count", state->update.counted.channels);
+    jwrite_member_u64(&req->out, "held_message_count", state->update.counted.held_messages);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }

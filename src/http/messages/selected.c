@@ -97,12 +97,12 @@ static void write_counts(struct request *req)
     buf_put_u8(out, '{');
     if (state->dry_run)
         jwrite_member_bool(out, "dry_run", true);
-    jwrite_member_u64(out, "messages", state->walk.messages);
-    jwrite_member_u64(out, "channels", state->walk.channels);
+    jwrite_member_u64(out, "message_count", state->walk.messages);
+    jwrite_member_u64(out, "channel_count", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
-    jwrite_member_u64(out, "held_messages", state->held_messages);
+    jwrite_member_u64(out, "held_message_count", state->held_messages);
     if (state->walk.query.selection.forget_channels)
-        jwrite_member_u64(out, "held_empty_channels", state->held_empty_channels);
+        jwrite_member_u64(out, "held_empty_channel_count", state->held_empty_channels);
     write_examples(state, out);
     if (shows_block)
         jwrite_member_bool(out, "blocked", state->is_blocked);
@@ -208,9 +208,9 @@ static void begun(struct request *req, bool is_repeated)
     jwrite_member_bool(&req->out, "repeated", is_repeated);
     delete_reply_write_purged(&req->out, !is_repeated);
     if (deletion->is_counted)
-        jwrite_member_u64(&req->out, "matching_messages", deletion->count.walk.messages);
+        jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
-        jwrite_member_null(&req->out, "matching_messages");
+        jwrite_member_null(&req->out, "matching_message_count");
     buf_put_u8(&req->out, '}');
     reply_send(req, 202, MEDIA_JSON);
 }

@@ -76,8 +76,8 @@ static void write_message(struct selected_export *export, struct channel channel
 static void write_end(const struct selected_export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");
-    jwrite_member_u64(out, "messages", export->walk.messages);
-    jwrite_member_u64(out, "channels", export->walk.channels);
+    jwrite_member_u64(out, "message_count", export->walk.messages);
+    jwrite_member_u64(out, "channel_count", export->walk.channels);
     buf_append_string(out, "}\n");
 }
 

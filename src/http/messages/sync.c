@@ -236,7 +236,7 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     position_append(out, channel, &change->next);
     buf_put_u8(out, '"');
     jwrite_member_u64(out, "last_seq", change->last_seq);
-    jwrite_member_u64(out, "unread", change->unread);
+    jwrite_member_u64(out, "unread_count", change->unread);
     if (change->unread_is_lower_bound)
         jwrite_member_bool(out, "unread_is_lower_bound", true);
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);

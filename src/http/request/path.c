@@ -87,7 +87,7 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
         while (end < path.raw.len && path.raw.data[end] != '/')
             end++;
         if (path.count == HTTP_MAX_SEGMENTS)
-            return why_set(why, ERR_NO_ROUTE, "unknown path: too many segments");
+            return why_set(why, ERR_NO_ROUTE, "unknown path: too many segments; a '/' in an id must be sent as %%2F");
         if (!path_decode(bytes_of(path.raw.data + start, end - start), false, arena, &path.segments[path.count]))
             return why_set(why, ERR_BAD_REQUEST, "invalid percent escape in path segment %u", path.count + 1);
         path.count++;

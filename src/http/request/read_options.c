@@ -58,8 +58,8 @@ static void slice_done(struct request *req)
     }
     if (http_is_stopping(req->http)) {
         struct why why;
-        why_set(&why, ERR_DRAINING, "the server is stopping");
-        reply_problem(req, ERR_DRAINING, &why);
+        why_set(&why, ERR_STOPPING, "the server is stopping");
+        reply_problem(req, ERR_STOPPING, &why);
         return;
     }
     /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left.

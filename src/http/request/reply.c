@@ -91,7 +91,7 @@ int reply_status_of(enum err err)
     case ERR_CONFIG_PENDING:
     case ERR_IGNORED:
     case ERR_STARTING:
-    case ERR_DRAINING:
+    case ERR_STOPPING:
     case ERR_REMOVED:
     case ERR_NEW_DIRECTORY:
     case ERR_OLD_DIRECTORY:

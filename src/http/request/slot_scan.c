@@ -19,7 +19,7 @@ static uint32_t piece_limit(const struct slot_scan *scan)
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     if (scan->is_unbounded && http_is_stopping(req->http))
-        return why_set(why, ERR_DRAINING, "the server is stopping");
+        return why_set(why, ERR_STOPPING, "the server is stopping");
     enum err err = scan->visit(req, scan, why);
     if (scan->is_unbounded)
         req->timed_from_ms = clock_mono_ms();

@@ -182,7 +182,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         err = connection_leave_lobby(connection_with(ex), &ex->req.early_why);
     ex->must_close |= connection_with(ex)->place.kind != PLACE_CLIENT; /* other places are for one request */
     if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
-        err = why_set(&ex->req.early_why, ERR_DRAINING, "the server is stopping");
+        err = why_set(&ex->req.early_why, ERR_STOPPING, "the server is stopping");
     /* Refuse the request before its body is read, while that is still cheap. */
     if (err == OK && ex->req.route != NULL && ex->req.route->needs_queue_space &&
         node_refuses_command(ex->req.http->node))

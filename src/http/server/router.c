@@ -15,6 +15,7 @@
 
 #define CHANNEL_HINT                                                                                                   \
     "; the path of a channel is /v1/channels/{channel_type}/{channel_id}, as in /v1/channels/2/room/messages"
+#define SLASH_HINT "; a '/' in an id must be sent as %2F"
 
 /* Returns whether a segment of the path matches `part` (len bytes), the corresponding segment of a route's pattern.
  * A literal must be equal. "{name}" matches anything. "{name}suffix" matches non-empty text followed by suffix. For
@@ -221,10 +222,16 @@ static const char *route_hint(const struct path *path)
 {
     if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
         return "";
-    if (bytes_is_equal(path->segments[1], bytes_of_string("users")))
+
+    struct bytes noun = path->segments[1];
+    if (bytes_is_equal(noun, bytes_of_string("users")))
         return "; to count, export or delete the messages of a user, POST {\"from_uid\":NAME} to /v1/messages:count, "
                "/v1/messages:export or /v1/messages:delete; a delete with \"block\":true also blocks the user";
-    return path->count <= 4 && bytes_is_equal(path->segments[1], bytes_of_string("channels")) ? CHANNEL_HINT : "";
+    if (bytes_is_equal(noun, bytes_of_string("blocks")))
+        return path->count == 3 ? "; a delete with \"block\":true blocks a user" : SLASH_HINT;
+    if (bytes_is_equal(noun, bytes_of_string("channels")))
+        return CHANNEL_HINT SLASH_HINT;
+    return "";
 }
 
 enum err request_find_route(struct request *req, const char *method, struct why *why)

@@ -345,19 +345,19 @@ function slotState(slot) {
   if (slot.view !== "leader") return "none";
   if (slot.replicas.some((r) => r.state === "down")) return "warn";
   if (slot.replicas.some((r) => r.state === "delta" || r.state === "full")) return "busy";
-  if (slot.replicas.some((r) => r.state === "probe" || r.lag > LAG_WORTH_SHOWING)) return "slow";
+  if (slot.replicas.some((r) => r.state === "probe" || r.lag_count > LAG_WORTH_SHOWING)) return "slow";
   return slot.degraded ? "warn" : "ok";
 }
 
 // Returns the text and the class for the overall health, by the same rule as `lethectl status`. The cluster is healthy
 // only if nothing is unknown.
 function health() {
-  const { slots, nodes } = state.cluster, { alarms = [], unreachable = [] } = state.alarms;
+  const { cluster } = state, { nodes } = cluster, { alarms = [], unreachable = [] } = state.alarms;
   const nodesIn = (name) => nodes.filter((node) => node.state === name).length;
   const slotsThat = (test) => (state.slots ?? []).filter(test).length;
-  const leaderless = slots.total - slots.with_leader;
+  const leaderless = cluster.slot_count - cluster.led_slot_count;
   const odd = slotsThat((slot) => slotState(slot) === "odd"), unseen = slotsThat((slot) => slotState(slot) === "none");
-  const degraded = Math.max(slots.degraded, slotsThat((slot) => slot.degraded));
+  const degraded = Math.max(cluster.degraded_slot_count, slotsThat((slot) => slot.degraded));
   const active = alarms.filter((alarm) => alarm.active).length;
 
   if (leaderless) return [plural(leaderless, "slot") + " without a leader", "bad"];
@@ -378,7 +378,7 @@ function drawHealth() {
   $("health").textContent = text;
   $("health").className = "pill " + level;
   // hide the default id
-  $("cluster-id").textContent = state.cluster.cluster_id === "lethe" ? "" : state.cluster.cluster_id;
+  $("cluster-name").textContent = state.cluster.cluster_name === "lethe" ? "" : state.cluster.cluster_name;
   $("served").textContent = "Lethe " + state.cluster.version + ", served by node " + state.cluster.served_by + ".";
 }
 
@@ -398,7 +398,7 @@ function nodeCard(node) {
     definitions([
       ["name", node.name || "none"],
       ...(node.refused ? [["refused", node.refused]] : []),
-      ["leads", count(node.leaders) + " of " + plural(node.slots, "slot")],
+      ["leads", count(node.leader_count) + " of " + plural(node.slot_count, "slot")],
       ["HTTP", node.http_address || "unknown"],
       ["peer address", node.address],
       ["version", node.version || "unknown"],
@@ -409,7 +409,7 @@ function nodeCard(node) {
 // Sorts all slots and replicas by their state. Only the leader of a slot knows how far the others are.
 function judge() {
   const found = { total: 0, current: 0, leaderless: [], unseen: [], missing: [], behind: [], down: new Map() };
-  for (const node of state.cluster.nodes) found.total += node.slots;
+  for (const node of state.cluster.nodes) found.total += node.slot_count;
   for (const slot of state.slots ?? []) {
     if (slot.leader === 0) found.leaderless.push(slot.slot);
     else if (slot.view !== "leader") found.unseen.push(slot.slot);
@@ -422,7 +422,7 @@ function judgeReplicas(slot, found) {
   const noneIsDown = slot.replicas.every((replica) => replica.state !== "down");
   if (slotState(slot) === "warn" && noneIsDown) found.missing.push(slot.slot);
   for (const replica of slot.replicas) {
-    if (replica.state === "replicate" && replica.lag <= LAG_WORTH_SHOWING) found.current++;
+    if (replica.state === "replicate" && replica.lag_count <= LAG_WORTH_SHOWING) found.current++;
     else if (replica.state === "down") found.down.set(replica.node, 1 + (found.down.get(replica.node) || 0));
     else found.behind.push({ slot, replica });
   }
@@ -436,7 +436,8 @@ async function updateTotals() {
   state.totalsDue = Infinity;
   const unknown = (name) => (problem) => [["unknown", name + ": " + problem.message]];
   const stored = await ask("/v1/messages:count", { post: { all: true } }).then(
-    (found) => [counted(found.messages, "message"), [bytes(found.bytes), "size of the messages"]], unknown("messages"));
+    (found) => [counted(found.message_count, "message"), [bytes(found.bytes), "size of the messages"]],
+    unknown("messages"));
   const due = performance.now() + Math.max(30000, 100 * (performance.now() - began));
   state.totals = stored.concat(await oldestUnpurged().catch(unknown("oldest unpurged delete")));
   state.totalsDue = due;
@@ -457,19 +458,20 @@ function backupFact(backup, full) {
 }
 
 function drawOverview() {
-  const { nodes, slots, copies, last_backup: backup } = state.cluster, found = judge();
+  const { nodes, copies, last_backup: backup } = state.cluster, found = judge();
   const share = (part, whole, name) => [count(part) + " of " + count(whole), name, part < whole];
   const knowsAll = state.slots !== null && found.leaderless.length + found.unseen.length === 0;
   fill("facts", facts([
     share(nodes.filter((node) => node.state === "up").length, nodes.length, "nodes up"),
-    share(slots.with_leader, slots.total, "slots with a leader"),
+    share(state.cluster.led_slot_count, state.cluster.slot_count, "slots with a leader"),
     share(found.current, found.total, knowsAll ? "replicas up to date" : "replicas known to be up to date"),
-    share(copies.up, copies.wanted, "copies up in " + (copies.up < copies.wanted ? "the weakest slot" : "every slot")),
+    share(copies.up_count, copies.wanted_count,
+      "copies up in " + (copies.up_count < copies.wanted_count ? "the weakest slot" : "every slot")),
     backupFact(backup, state.cluster.last_full_backup),
   ]));
   fill("totals", facts([
     ...(state.totals || [["–", "messages"]]),
-    counted(sumOfSlots("channels"), "channel"),
+    counted(sumOfSlots("channel_count"), "channel"),
     counted(sumOfSlots("delete_log_count"), "delete record"),
   ]));
   fill("service", facts(service()));
@@ -516,7 +518,7 @@ function replicaProblems(found) {
     const link = el("a", { href: "#nodes/" + node.id }, "Node " + node.id);
     const addNode = (text) => items.push(el("li", {}, link, ` ${text} may lack messages and deletes.`));
     const unreached = found.down.get(node.id);
-    if (node.state === "down" && node.slots) addNode(`is down: its ${plural(node.slots, "replica")}`);
+    if (node.state === "down" && node.slot_count) addNode(`is down: its ${plural(node.slot_count, "replica")}`);
     else if (unreached) addNode(`does not answer the leaders of ${plural(unreached, "slot")}: its replicas there`);
   }
   return items;
@@ -532,7 +534,11 @@ function drawReplicas(found) {
     { name: "Slot", class: "num", of: (r) => r.slot.slot },
     { name: "Node", class: "num", of: (r) => r.replica.node },
     { name: "Mode", of: (r) => r.replica.state },
-    { name: "Lag", class: "num", of: (r) => r.replica.lag === null ? "unknown" : count(r.replica.lag) + " entries" },
+    {
+      name: "Lag",
+      class: "num",
+      of: (r) => r.replica.lag_count === null ? "unknown" : count(r.replica.lag_count) + " entries",
+    },
     { name: "Progress", of: transferBar },
     { name: "Sent", class: "num", of: (r) => r.replica.transfer ? bytes(r.replica.transfer.bytes) : "" },
     { name: "Rate", class: "num", of: rateOf },
@@ -559,7 +565,7 @@ function drawNode() {
       { name: "Role", of: (r) => r.replica.role },
       { name: "State", of: (r) => r.replica.state },
       { name: "Stored", class: "num", of: (r) => count(r.replica.match_index) },
-      { name: "Lag", class: "num", of: (r) => count(r.replica.lag) },
+      { name: "Lag", class: "num", of: (r) => count(r.replica.lag_count) },
     ], rows, "Its replicas are unknown.")));
 }
 
@@ -617,7 +623,7 @@ function drawSlot(slot) {
       card("Delete log", [
         ["records", count(slot.delete_log_count)],
         ["complete above", count(slot.delete_log_floor)],
-        ["channels", count(slot.channels)],
+        ["channels", count(slot.channel_count)],
       ]),
       card("Digest", [["at index", count(slot.digest_index)], ["value", slot.digest ?? "unknown"]])),
     el("h3", {}, "Replicas"),
@@ -627,7 +633,7 @@ function drawSlot(slot) {
       { name: "State", of: (r) => r.state },
       { name: "Stored", class: "num", of: (r) => count(r.match_index) },
       { name: "Applied", class: "num", of: (r) => count(r.applied_index) },
-      { name: "Lag", class: "num", of: (r) => count(r.lag) },
+      { name: "Lag", class: "num", of: (r) => count(r.lag_count) },
       { name: "Last comparison", of: (r) => r.checked + (r.checked_index ? " at " + count(r.checked_index) : "") },
     ], slot.replicas, "The replicas are unknown.")));
 }
@@ -744,7 +750,7 @@ async function progressOfJob(job) {
     ...consumersOf(status),
   ];
   return {
-    messages: status.messages,
+    messages: status.message_count,
     applied,
     purged: status.purged_everywhere,
     confirmed: status.confirmed_everywhere,
@@ -1130,7 +1136,8 @@ function jobProgress(job, progress) {
 
 function jobDetail(job, progress) {
   const parts = [];
-  if (job.kind === "delete_messages") parts.push(plural(progress?.messages ?? job.messages, "message") + " deleted");
+  if (job.kind === "delete_messages")
+    parts.push(plural(progress?.messages ?? job.message_count, "message") + " deleted");
   if (!progress && job.detail) parts.push(job.detail);
   if (progress?.waits.length) parts.push("waits for " + progress.waits.join(", "));
   return parts.join("; ");

@@ -159,7 +159,7 @@ void wukong_health_run(struct request *req)
     struct why why = {.err = OK};
     node_get_cluster(http_node(req->http), cluster);
     if (!cluster->serving || cluster->draining) {
-        enum err err = cluster->draining ? ERR_DRAINING : ERR_STARTING;
+        enum err err = cluster->draining ? ERR_STOPPING : ERR_STARTING;
         why_set(&why, err, "this node is not ready; see GET /readyz?verbose");
         reply_problem(req, err, &why);
         return;

@@ -106,7 +106,7 @@ node_id forward_sender(const struct node *node, const struct node_call *call);
 void forward_receive(struct node *node, node_id from, const struct call_request *request);
 /* Handles a broken link: ends the calls that were forwarded to peer, and sends such reads to another member. */
 void forward_lost(struct node *node, node_id peer);
-/* Ends the forwarded calls of this kind with ERR_DRAINING, because the node stops. */
+/* Ends the forwarded calls of this kind with ERR_STOPPING, because the node stops. */
 void forward_end(struct node *node, enum node_call_kind kind);
 
 /* ---- fan_out.c ------------------------------------------------------------------------------- */

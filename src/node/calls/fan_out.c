@@ -59,7 +59,7 @@ static const char *skipped_reason_of(enum err err)
 {
     if (err == ERR_OUTCOME_UNKNOWN)
         return "no_answer";
-    if (err == ERR_CLOSED || err == ERR_DRAINING || err == ERR_STARTING)
+    if (err == ERR_CLOSED || err == ERR_STOPPING || err == ERR_STARTING)
         return "node_down";
     return err_slug(err);
 }

@@ -112,7 +112,7 @@ void forward_end(struct node *node, enum node_call_kind kind)
     while (item != &node->calls->forwarded) {
         struct node_call *call = WAITER_OF(item);
         if (call->kind == kind) {
-            waiter_finish(node, call, ERR_DRAINING, NULL);
+            waiter_finish(node, call, ERR_STOPPING, NULL);
             item = node->calls->forwarded.next; /* start again: on_done may have ended other calls in the list */
         } else {
             item = item->next;
@@ -148,7 +148,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
 
     /* If the refusal is only temporary, let the call wait for the next leader. */
     bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
-    bool starts_or_stops = err == ERR_STARTING || err == ERR_DRAINING;
+    bool starts_or_stops = err == ERR_STARTING || err == ERR_STOPPING;
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
     if (is_for_leader && may_succeed_soon) {
         forward_forget(node, call);

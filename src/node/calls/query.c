@@ -201,7 +201,7 @@ static void query_answered(struct group *group, struct node_call *call, const st
 static bool may_succeed_elsewhere(enum err err)
 {
     bool does_not_lead = err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
-    bool is_unavailable = err == ERR_UNREADY || err == ERR_DRAINING || err == ERR_STARTING;
+    bool is_unavailable = err == ERR_UNREADY || err == ERR_STOPPING || err == ERR_STARTING;
     bool has_failed = err == ERR_OUTCOME_UNKNOWN || err_kind(err) == ERR_KIND_BROKEN;
     return does_not_lead || is_unavailable || has_failed || err == ERR_NOT_SUPPORTED;
 }

@@ -282,7 +282,7 @@ void route_call(struct node *node, struct node_call *call)
     struct group *group = node_group(node, call->slot);
 
     if (node->is_ending) {
-        waiter_finish(node, call, ERR_DRAINING, NULL);
+        waiter_finish(node, call, ERR_STOPPING, NULL);
         return;
     }
     if (call->deadline_ms <= node->now_ms) {

@@ -44,7 +44,7 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
     if (!is_well_formed(node, call))
         return refuse(call, ERR_BAD_PARAMETER, NULL, why);
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
-        return refuse(call, ERR_DRAINING, NULL, why);
+        return refuse(call, ERR_STOPPING, NULL, why);
 
     /* A node that the cluster does not accept refuses all calls, with two exceptions. */
     enum err err = node_rejection(node);
@@ -81,7 +81,7 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
     if (err != OK) {
         admission_release(node, call);
         STAT_ADD(node, proposals_refused_total, call->kind == NODE_CALL_COMMAND);
-        return refuse(call, err == ERR_CLOSED ? ERR_DRAINING : err, NULL, why);
+        return refuse(call, err == ERR_CLOSED ? ERR_STOPPING : err, NULL, why);
     }
     return OK;
 }

@@ -152,7 +152,7 @@ static void end_at_shutdown(struct node *node, struct node_call *call)
     if (call->priv.stage == WAITER_PROPOSED || is_forwarded_change)
         waiter_finish(node, call, ERR_OUTCOME_UNKNOWN, "the node stopped after the command was proposed");
     else
-        waiter_finish(node, call, ERR_DRAINING, NULL);
+        waiter_finish(node, call, ERR_STOPPING, NULL);
 }
 
 /* Returns the open call with the earliest deadline, or NULL. */

@@ -112,7 +112,7 @@ static void checker_report(struct node *node, const struct check_job *job, struc
 /* Returns whether a CHECK call that has ended with err may succeed if it is repeated. */
 static bool is_worth_a_retry(enum err err)
 {
-    if (err == OK || err == ERR_DRAINING)
+    if (err == OK || err == ERR_STOPPING)
         return false;
     return err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_OUTCOME_UNKNOWN ||
            err_kind(err) == ERR_KIND_REFUSED;
@@ -326,7 +326,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
                        node->groups_count - 1);
     }
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
-        return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
+        return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);

@@ -172,7 +172,7 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
     if (err != OK)
         return err;
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
-        return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
+        return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
     err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
                    node_time_ms(node), ret_id, why);

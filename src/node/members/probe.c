@@ -35,7 +35,7 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
                        "the node at '%.100s' belongs to cluster '%s', not to '%s': correct its "
-                       "'cluster.id'",
+                       "'cluster.name'",
                        address, found->cluster_id, cluster);
     }
 

@@ -85,7 +85,7 @@ class Planted:
         if state["replica_state"] != "normal" and state["leader"] == self.third.id:
             self.hands_over(channel, state, status)
         for alarm in self.third.alarms():
-            self.raised |= {alarm["kind"]} if self.slot(channel) in alarm["slots"] else set()
+            self.raised |= {alarm["kind"]} if self.slot(channel) in alarm["diverged_slots"] else set()
         self.read_sound(channel)
         return status == 200 and state["replica_state"] == "normal" and self.copies() > 0
 

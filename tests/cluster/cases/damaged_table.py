@@ -154,8 +154,8 @@ def lists_damaged(node, channel):
     expect(
         status == 200
         and lines[-1]["done"]
-        and lines[-1]["messages"] == len(seqs)
-        and lines[-1]["damaged"] == len(damaged),
+        and lines[-1]["message_count"] == len(seqs)
+        and lines[-1]["damaged_count"] == len(damaged),
         f"an export gives {status}, and ends with {lines[-1]}",
     )
     return damaged

@@ -89,7 +89,7 @@ def erase_later(node, channels):
 
     Only they get a certificate now. The earlier deletes count as purged when all of their slot are.
     """
-    return [delete(node, channel, 0, True, "already_deleted") for channel in channels]
+    return [delete(node, channel, 0, True, "already_deleted_count") for channel in channels]
 
 
 def wait_purged(node, deletes):

@@ -102,7 +102,7 @@ def check_erased(context, nodes, job):
 
 def check_name_goes_with_block(context, nodes):
     """The job for another user makes the nodes purge all slots."""
-    ask(nodes[0], "DELETE", f"/v1/users/{ANN}/block", statuses=(200, 204))
+    ask(nodes[0], "DELETE", f"/v1/blocks/{ANN}", statuses=(200, 204))
     certify(context, nodes, ask(nodes[0], "POST", "/v1/messages:delete", {"from_uid": "nobody", "erase": True}).json)
     for node in nodes:
         found = search(node, {"her name": [ANN.encode()], **WANTED})
@@ -155,5 +155,5 @@ def run(context):
         try_again(node)  # a certificate does not cover later requests; the next purge removes their bytes
         check_name_goes_with_block(context, [node])
         for path in (DIRECT, ROOM):
-            expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("deleted"), f"a retry is stored in {path}")
+            expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("is_deleted"), f"a retry is stored in {path}")
         node.stop()

@@ -68,7 +68,7 @@ class Copies:
 
         def stored():
             reply = insist(self.nodes[0], "POST", f"/v1/channels/2/{room}/messages:batch", body)
-            return reply["failed"] == 0 and [result["message_seq"] for result in reply["results"]]
+            return reply["failed_count"] == 0 and [result["message_seq"] for result in reply["results"]]
 
         return retry(stored, 90, "a batch is stored")
 

@@ -52,7 +52,7 @@ def check_forgotten(nodes):
     room = ask(nodes[-1], "GET", ROOM + "/messages")
     expect([one["from_uid"] for one in room["messages"]] == ["bob"], f"the room: {room}")
     retry = send(nodes[-1], DIRECT, "ann", 2)
-    expect(retry["duplicate"] and retry["deleted"], f"a retry: {retry}")
+    expect(retry["duplicate"] and retry["is_deleted"], f"a retry: {retry}")
     page = ask(nodes[-1], "GET", DIRECT + "/messages")
     expect(not page["messages"] and page["last_seq"] == 0, f"the forgotten channel: {page}")
     seq = send(nodes[-1], DIRECT, "ann", 9)["message_seq"]

@@ -20,9 +20,9 @@ def fault(node):
     status, _, body = node.get("/readyz")
     if status != 200:
         return f"/readyz: {body}"
-    slots = json.loads(node.get("/v1/cluster")[2])["slots"]
-    if slots != {"total": SLOTS, "with_leader": SLOTS, "degraded": 0}:
-        return f"/v1/cluster: {slots}"
+    view = json.loads(node.get("/v1/cluster")[2])
+    if (view["slot_count"], view["led_slot_count"], view["degraded_slot_count"]) != (SLOTS, SLOTS, 0):
+        return f"/v1/cluster: {view}"
     for slot in json.loads(node.get("/v1/slots")[2])["slots"]:
         if slot["degraded"]:
             return f"/v1/slots: {slot}"

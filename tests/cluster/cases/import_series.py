@@ -99,7 +99,7 @@ class Story:
         return f"node-{self.nodes}"
 
     def new_node(self):
-        return self.context.extra_node(self.name(), settings={"cluster": {"id": "test", "slot_count": SLOTS}})
+        return self.context.extra_node(self.name(), settings={"cluster": {"name": "test", "slot_count": SLOTS}})
 
     def start(self, node):
         if self.node is not None:

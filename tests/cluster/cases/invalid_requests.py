@@ -36,7 +36,6 @@ def senseless(cluster):
     refuse(first, "DELETE", "/v1/admin/nodes/8", None, (404,), ["no node 8"])
     refuse(first, "POST", "/v1/admin/nodes/8:drain", {}, (404,), ["no node 8"])
     refuse(first, "POST", "/v1/admin/nodes/2:undrain", {}, (409,), ["node 2"])
-    refuse(first, "POST", "/v1/admin/nodes/2:promote", {}, (409,), ["not a learner"])
 
 
 def without_quorum(cluster):

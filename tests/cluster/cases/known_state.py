@@ -54,7 +54,7 @@ def check_replicas(cluster, client, slots):
             term = newest_term(cluster, sent["slot"])
             gone = client.must_delete(node, channel, {"seqs": sent["seqs"]})
             holders = sorted(n.id for n in slots[gone["slot"]])
-            applied, pending = gone["replicas"]["applied"], gone["replicas"]["pending"]
+            applied, pending = gone["applied_nodes"], gone["pending_nodes"]
             expect(
                 sorted(applied + pending) == holders,
                 f"node {node.id} says {gone['replicas']}, the slot has replicas on {holders}",
@@ -102,7 +102,7 @@ def check_new_leader(cluster, gone, down):
         view = ask(node, f"/v1/slots/{slot}")
         if view["view"] != "leader":
             return False
-        lag = {replica["node"]: replica["lag"] for replica in view["replicas"]}
+        lag = {replica["node"]: replica["lag_count"] for replica in view["replicas"]}
         expect(lag[down.id] is None, f"lag of the replicas: {lag}")
         return set(states.values()) == {("applied",)} and lag[leader.id] is not None
 

@@ -20,7 +20,7 @@ def erase(node, user):
 
 def held_jobs(node):
     jobs = served(node, "GET", "/v1/jobs?state=held")["jobs"]
-    return [(job["id"], job["state"], job["reason"], job["held_messages"]) for job in jobs]
+    return [(job["id"], job["state"], job["reason"], job["held_message_count"]) for job in jobs]
 
 
 def pass_days(node, clock, days):
@@ -69,7 +69,7 @@ def run(context):
     served(node, "DELETE", HOLD + "?reason=settled")
     pass_days(node, clock, 31)
     equal(held_jobs(node), stopped, "a month after the lift")
-    equal(erase(node, "ann")["messages"], 1)
+    equal(erase(node, "ann")["message_count"], 1)
     pass_days(node, clock, 31)
     equal(held_jobs(node), [])
     node.stop()

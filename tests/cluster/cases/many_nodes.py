@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Five, later seven nodes, with three replicas of each slot. Nodes are added, removed, drained, replaced and
-promoted, and some of these changes are cancelled, under load with deletes, while nodes are killed,
+"""Five, later seven nodes, with three replicas of each slot. Nodes are added, removed, drained and
+replaced, and some of these changes are cancelled, under load with deletes, while nodes are killed,
 isolated or paused. In the end nothing is lost and every slot has three complete replicas."""
 import http.client
 import time
@@ -68,17 +68,9 @@ class Life:
         self.faults()
         self.wait_done("the drain")
         document = wait_placement(self.nodes())
-        slots = next(item for item in document["nodes"] if item["id"] == node.id)["slots_after"]
+        slots = next(item for item in document["nodes"] if item["id"] == node.id)["new_slot_count"]
         expect(slots == 0, f"node {node.id} is drained, but still holds {slots} slots")
         self.request("POST", f"/v1/admin/nodes/{node.id}:undrain", {})
-
-    def promote(self):
-        """Adds a learner, which copies everything but does not vote, and promotes it."""
-        self.join(learner=True)
-        self.faults()
-        self.wait_done("a learner")
-        node = self.nodes()[-1]
-        self.request("POST", f"/v1/admin/nodes/{node.id}:promote", {})
 
     def take_back(self):
         """Cancels a change in progress. Either the change is undone, or it had already ended."""
@@ -117,7 +109,7 @@ class Life:
 
     def one_change(self):
         few, many = len(self.nodes()) < self.count, len(self.nodes()) > self.count
-        names = ["replace", "drain", "take_back"] + ([] if many else ["add", "promote"]) + ([] if few else ["remove"])
+        names = ["replace", "drain", "take_back"] + ([] if many else ["add"]) + ([] if few else ["remove"])
         name = self.random.choice(names)
         self.told[name] = self.told.get(name, 0) + 1
         getattr(self, name)()

@@ -23,7 +23,7 @@ def join_at_once(context, cluster, joiners):
     for node in joiners:
         plan = insist(context, cluster, "POST", "/v1/admin/nodes", {"name": str(node.id), "address": node.peer_address})
     cluster.nodes += joiners
-    return [move["slot"] for move in plan["moves"] if {node.id for node in joiners} <= set(move["to"])]
+    return [move["slot"] for move in plan["moves"] if {node.id for node in joiners} <= set(move["to_nodes"])]
 
 
 def new_ones_alone(context, cluster, joiners, slot):
@@ -72,7 +72,7 @@ def kill_one_of_each(context, *groups):
 
 def expect_even(cluster, count):
     document = wait_until(lambda: placement(cluster.nodes[0]), PATIENCE, "the placement")
-    slots = [item["slots_after"] for item in document["nodes"]]
+    slots = [item["new_slot_count"] for item in document["nodes"]]
     expect(len(slots) == count and max(slots) - min(slots) <= 1, f"slots of the nodes: {slots}")
     expect(sum(slots) == 3 * cluster.slot_count, f"slots of the nodes: {slots}")
 

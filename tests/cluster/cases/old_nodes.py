@@ -33,7 +33,12 @@ def alarms(node):
 
 
 def wait_copies(node, up):
-    wait_until(lambda: status(node)["copies"] == {"up": up, "wanted": 3}, 3 * PATIENCE, f"{up} of 3 copies", pause=0.2)
+    wait_until(
+        lambda: status(node)["copies"] == {"up_count": up, "wanted_count": 3},
+        3 * PATIENCE,
+        f"{up} of 3 copies",
+        pause=0.2,
+    )
 
 
 def expect_stopped(node):
@@ -80,7 +85,7 @@ def last_backup_is_known(context, cluster):
     expect(
         ctl(first, "backup", "record", os.path.join(context.directory, "before"))[0] == 1, "an old backup is recorded"
     )
-    first.ask("GET", "/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
+    first.ask("POST", "/v1/admin/backup:confirm", {"cluster_id": "0123456789abcdef"}, expect=409)
     expect(status(first)["last_backup"] is None, "a backup counts that has failed, or is of another cluster")
     expect(status(first)["last_full_backup"] is None, "the restored cluster counts a full backup of the old one")
     path = back_up(context, [first])

@@ -75,7 +75,7 @@ def lose_all(cluster):
     last = cluster.holders(0)[0]
     for node in cluster.others(last):
         node.kill()
-    status = last.get("/v1/admin/snapshot?slot=0&since=1")[0]
+    status = last.get("/v1/admin/backup?slot=0&since_index=1")[0]
     expect(status in (503, 504), f"a node without a majority answers {status}")
     last.kill()
 
@@ -106,7 +106,7 @@ def run(context):
     served(node, "DELETE", path_of("planted") + "/messages/1")
     time.sleep(context.seconds / 2)
     channels = context.channels() + [(2, "planted")]
-    expect(node.get("/v1/admin/snapshot")[0] == 409, "a node without all slots sends a snapshot")
+    expect(node.get("/v1/admin/backup")[0] == 409, "a node without all slots sends a snapshot")
     backup = back_up_with_kill(context, cluster)
 
     time.sleep(context.seconds / 2)

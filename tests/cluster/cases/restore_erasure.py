@@ -81,7 +81,7 @@ def run(context):
     job = erase(node, ann)
     erase(node, bob)
     erase(node, "blocked", block=True)
-    expect(node.get("/v1/users/pardoned/block", method="DELETE")[0] < 300, "the block did not end")
+    expect(node.get("/v1/blocks/pardoned", method="DELETE")[0] < 300, "the block did not end")
     expect(node.get("/v1/channels/2/lifted/retention", method="DELETE")[0] < 300, "the limit did not end")
     limit(node, "z-changed", 7)
     limit(node, "added", 9)
@@ -104,7 +104,8 @@ def run(context):
     for channel, results in sent.items():
         for first, retry in zip(results, send_many(node, channel, 500)):
             expect(
-                retry.get("deleted") and retry["message_id"] == first["message_id"], f"{first} is repeated as {retry}"
+                retry.get("is_deleted") and retry["message_id"] == first["message_id"],
+                f"{first} is repeated as {retry}",
             )
     expect(ask(node, "GET", "/v1/deletes/" + parts, None, 200)[1]["deleted_count"] == 2000, "the parts of a request")
     path = "/v1/jobs/" + forget(node, {"from_uid": "dora", "erase": True}) + "/certificate"

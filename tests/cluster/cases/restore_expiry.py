@@ -29,7 +29,7 @@ def run(context):
         },
         200,
     )[1]
-    equal(sent["failed"], 0)
+    equal(sent["failed_count"], 0)
     backup = back_up(context, [node])
     ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 100}, 200)
@@ -60,9 +60,9 @@ def run(context):
         200,
     )
     wait_until(
-        lambda: ask(node, "POST", "/v1/messages:count", {"channel_type": 3}, 200)[1]["messages"] == CHANNELS,
+        lambda: ask(node, "POST", "/v1/messages:count", {"channel_type": 3}, 200)[1]["message_count"] == CHANNELS,
         60,
         "the added rule applies",
     )
-    equal(ask(node, "POST", "/v1/messages:count", {"channel_type": 2}, 200)[1]["messages"], 4 * CHANNELS)
+    equal(ask(node, "POST", "/v1/messages:count", {"channel_type": 2}, 200)[1]["message_count"], 4 * CHANNELS)
     node.stop()

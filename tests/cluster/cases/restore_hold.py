@@ -107,7 +107,7 @@ def run(context):
     check_all_readable(others[0])
 
     def count():
-        return served(others[0], "DELETE", HOLDS + "/reading?dry_run=true")["messages"]
+        return served(others[0], "DELETE", HOLDS + "/reading?dry_run=true")["message_count"]
 
     wait_until(lambda: count() == 3 * CHANNELS, PATIENCE, "the dry run counts all but the other hold")
     check(others[0].insist("DELETE", "/v1/retention/wrong").status in (200, 404), "the rule is not removed")

@@ -102,7 +102,7 @@ def can_be_saved(context, third):
     lethed("restore", "--from", aside, "--data-dir", spare.data_dir, "--yes", code=0)
     expect("drill" in texts(spare.start().wait_ready()), "the saved directory lacks the message")
     spare.stop()
-    expect(spare.start(extra=["--cluster-id", "other"]).wait_end() == 1, "a wrong 'cluster.id' is ignored")
+    expect(spare.start(extra=["--cluster-name", "other"]).wait_end() == 1, "a wrong 'cluster.name' is ignored")
 
 
 def run(context):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The reply to a send is lost, the message is deleted, and the leader changes. A retry of the send returns
-the original seq with `deleted`, and stores nothing."""
+the original seq with `is_deleted`, and stores nothing."""
 import json
 import socket
 import time

@@ -26,7 +26,7 @@ def stall(node):
     with socket.socket() as link:
         link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         link.connect(("127.0.0.1", node.port))
-        link.sendall(b"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        link.sendall(b"GET /v1/admin/backup HTTP/1.1\r\nHost: localhost\r\n\r\n")
         expect(link.recv(12) == b"HTTP/1.1 200", "no snapshot")
         delete = served(node, "DELETE", "/v1/channels/2/room/messages/1?erase=1")
         wait_until(
@@ -77,7 +77,7 @@ def check_manifest(folder, node, backup, other, differential):
     )
     served(node, "PUT", "/v1/channels/2/room/messages/2", {"payload": "corrected", "expected_version": 1})
     code, out, err = ctl(node, "--since", manifest, "--file", newest, "-o", "json")
-    expect(code == 0 and (json.loads(out)["kind"], json.loads(out)["messages"]) == ("differential", 1), out + err)
+    expect(code == 0 and (json.loads(out)["kind"], json.loads(out)["message_count"]) == ("differential", 1), out + err)
     for source in (full, backup):  # an older full backup fits if it has the messages
         _, text = lethed("restore", "--from", source, newest, "--data-dir", folder / "fits", "--yes", code=0)
         expect("Restored 7 messages" in text and "is complete up to" in text, text)
@@ -188,11 +188,11 @@ def run(context):
         )
     stall(node)
 
-    run_program(["curl", "-sfo", folder / "curl", f"http://{node.address}/v1/admin/snapshot"])
+    run_program(["curl", "-sfo", folder / "curl", f"http://{node.address}/v1/admin/backup"])
     described = json.loads(run_program([LETHECTL, "backup", "verify", folder / "curl", "-o", "json"])[1])
     expect(
-        (described["kind"], described["messages"], described["identity"])
-        == ("full", 7, served(node, "GET", "/v1/cluster")["identity"]),
+        (described["kind"], described["message_count"], described["cluster_id"])
+        == ("full", 7, served(node, "GET", "/v1/cluster")["cluster_id"]),
         described,
     )
     backup = pathlib.Path(back_up(context, [node]))

@@ -35,18 +35,20 @@ def refuses_rocksdb_without_counters(node):
 
 
 def run(context):
-    cluster, node = context.single(slot_count=4, cluster_id="mine")
+    cluster, node = context.single(slot_count=4, cluster_name="mine")
     client = context.client(cluster)
     channel = (2, "start")
     node.start().wait_ready()
     for _ in range(5):
         expect(client.append(node, channel)["status"] == 201, "a send fails")
-    refused(context, "second process", ["another process", "in use", "locked"], cluster={"id": "mine", "slot_count": 4})
+    refused(
+        context, "second process", ["another process", "in use", "locked"], cluster={"name": "mine", "slot_count": 4}
+    )
     expect(client.append(node, channel)["status"] == 201, "the first process was disturbed")
     expect(node.stop() == 0, "SIGTERM does not end with 0")
 
-    refused(context, "other cluster", ["cluster"], cluster={"id": "other", "slot_count": 4})
-    refused(context, "other slot count", ["slot"], cluster={"id": "mine", "slot_count": 8})
+    refused(context, "other cluster", ["cluster"], cluster={"name": "other", "slot_count": 4})
+    refused(context, "other slot count", ["slot"], cluster={"name": "mine", "slot_count": 8})
     refuses_rocksdb_without_counters(node)
 
     node.start().wait_ready()

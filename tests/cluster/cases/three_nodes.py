@@ -20,8 +20,8 @@ def check_views(cluster):
     for node in cluster.nodes:
         view = json.loads(node.get("/v1/cluster")[2])
         expect(
-            view["slots"] == {"total": cluster.slot_count, "with_leader": cluster.slot_count, "degraded": 0},
-            f"node {node.id} sees slots {view['slots']}",
+            view["slot_count"] == view["led_slot_count"] == cluster.slot_count and view["degraded_slot_count"] == 0,
+            f"node {node.id} sees {view}",
         )
         states = {n["id"]: n["state"] for n in view["nodes"]}
         expect(states == {n.id: "up" for n in cluster.nodes}, f"node {node.id} sees {states}")

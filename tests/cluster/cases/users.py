@@ -127,7 +127,7 @@ def one_round(context, behind, senders, mode):
             lambda node=node: is_gone(behind, node, user, old), PATIENCE, f"node {node.id} deletes what {user} wrote"
         )
     state = served(behind.staying[0], "GET", f"/v1/jobs/{job}")
-    expect(state["state"] == "running" and state["items_count"] > 0, f"without node 3: {state}")
+    expect(state["state"] == "running" and state["item_count"] > 0, f"without node 3: {state}")
     if mode != "log":
         behind.miss(full=mode == "full")
     third.start().wait_ready(path="/livez")

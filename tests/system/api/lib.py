@@ -45,7 +45,7 @@ class Client(Connection):
         for start in range(1, count + 1, 1000):
             batch = [{"payload": str(n)} for n in range(start, min(start + 1000, count + 1))]
             reply = self.post(f"{path_of(channel)}/messages:batch", {"messages": batch}, expect=200)
-            equal(reply.json["failed"], 0, "failed")
+            equal(reply.json["failed_count"], 0, "failed")
 
     def page(self, channel, query=""):
         return self.get(f"{path_of(channel)}/messages{'?' if query else ''}{query}", expect=200).json

@@ -97,7 +97,7 @@ def test_a_limited_token_makes_holes_of_any_size(_daemon):
     it = Guarded()
     it.tokens["some"] = make_token("some", "write@2/room-,delete@2/room-", it.file)
     with it:
-        body = {"messages": [{"deleted": {"start_seq": 1, "end_seq": 2**52}}]}
+        body = {"messages": [{"deleted_range": {"start_seq": 1, "end_seq": 2**52}}]}
         equal(it.ask("some", "POST", "/v1/channels/2/room-1/messages:batch", body).json["results"][0]["status"], 201)
 
 
@@ -283,7 +283,7 @@ def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
         link.settimeout(60)
         link.connect(("127.0.0.1", it.daemon.port))
         link.sendall(
-            f"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
+            f"GET /v1/admin/backup HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
             "Connection: close\r\n\r\n".encode()
         )
         equal(link.recv(12), b"HTTP/1.1 200")

@@ -57,7 +57,10 @@ CASES = [
     ),
     ("DELETE", "/v1/users/ann", None, None, 404, "no_route", "/v1/messages:delete"),
     ("GET", "/v1/users/ann/messages", None, None, 404, "no_route", "messages:export"),
-    ("PUT", "/v1/users/ann/block", None, None, 405, "method_not_allowed", "also blocks the user"),
+    ("PUT", "/v1/blocks/ann", None, None, 405, "method_not_allowed", "blocks a user"),
+    ("DELETE", "/v1/blocks/acme/ann", None, None, 404, "no_route", "%2F"),
+    ("GET", "/v1/channels/2/acme/ann/messages", None, None, 404, "no_route", "%2F"),
+    ("GET", "/v1/channels/2/a/b/c/d/e/f/messages", None, None, 404, "no_route", "%2F"),
     # invalid JSON
     ("POST", MESSAGES, "", None, 400, "bad_json", "empty"),
     ("POST", MESSAGES, "{", None, 400, "bad_json", "line 1"),
@@ -416,10 +419,13 @@ def test_zero_does_not_mean_all(daemon):
     client.delete(path + "/messages/1", expect=200)
     for zero in (0, "0", "1970-01-01T00:00:00Z"):
         equal(client.post(path + "/deletes", {"before": zero}, expect=200).json["deleted_count"], 0, "deleted")
-        equal(client.post("/v1/messages:count", {"before": zero}, expect=200).json["messages"], 0, "selected")
+        equal(client.post("/v1/messages:count", {"before": zero}, expect=200).json["message_count"], 0, "selected")
         equal(client.get(f"{path}/messages?until={zero}", expect=200).json["messages"], [], "read")
         equal(client.get(f"{path}/deletes?until={zero}", expect=200).json["deletes"], [], "listed")
-    equal(client.post("/v1/messages:count", {"channel_type": 0, "channel_id": "zero"}, expect=200).json["messages"], 0)
+    equal(
+        client.post("/v1/messages:count", {"channel_type": 0, "channel_id": "zero"}, expect=200).json["message_count"],
+        0,
+    )
     for limit in ({"max_messages": 0}, {"max_bytes": 0}, {"max_age": "0s"}):
         client.ask("PUT", path + "/retention", limit, expect=400)
         client.ask("PUT", "/v1/retention/zero", {"channel_prefix": "zero", **limit}, expect=400)

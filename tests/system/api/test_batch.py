@@ -18,7 +18,7 @@ def test_json_batch(daemon):
         {"messages": [{"payload": "hi"}, {"payload": "AP8B", "payload_encoding": "base64"}, {"payload": [1]}]},
         expect=200,
     ).json
-    equal((reply["ok"], reply["failed"]), (3, 0))
+    equal((reply["ok_count"], reply["failed_count"]), (3, 0))
     equal([r["message_seq"] for r in reply["results"]], [1, 2, 3])
     equal([r["status"] for r in reply["results"]], [201] * 3)
     equal(len({r["message_id"] for r in reply["results"]}), 3)
@@ -64,14 +64,14 @@ def test_ndjson_batch(daemon):
     )
     equal(reply.type, "application/x-ndjson")
     equal([line.get("message_seq") for line in reply.lines], [1, 2, 3, 4, 5, None])
-    equal(reply.lines[-1], {"done": True, "ok": 5, "failed": 0})
+    equal(reply.lines[-1], {"done": True, "ok_count": 5, "failed_count": 0})
     reply = client.post(
         f"{path_of(channel)}/messages:batch", '{"payload":""}', {**NDJSON, "Accept": "application/json"}, expect=200
     )
     equal(reply.json["results"][0]["message_seq"], 6)
     equal(
         client.post(f"{path_of(channel)}/messages:batch", "", NDJSON, expect=200).lines,
-        [{"done": True, "ok": 0, "failed": 0}],
+        [{"done": True, "ok_count": 0, "failed_count": 0}],
     )
 
 
@@ -94,7 +94,7 @@ def test_invalid_messages_fail_alone(daemon):
     ]
     reply = client.post(f"{path_of(channel)}/messages:batch", {"messages": items}, expect=200).json
     equal([r["status"] for r in reply["results"]], [201, 400, 400, 400, 400, 400, 400, 400, 422, 200, 412, 201])
-    equal((reply["ok"], reply["failed"]), (3, 9))
+    equal((reply["ok_count"], reply["failed_count"]), (3, 9))
     check(all("code" in r and "detail" in r for r in reply["results"] if r["status"] >= 400))
     equal(reply["results"][9]["duplicate"], True)
     check("the last seq after this batch is 3" in reply["results"][10]["detail"], reply["results"][10])
@@ -128,7 +128,7 @@ def test_limits(daemon):
     check("1024" in client.post(target, {"messages": many}, expect=413).json["detail"])
     client.post(target, lines_of(many), NDJSON, expect=413)
     equal(client.page(channel)["last_seq"], 0)
-    equal(client.post(target, {"messages": many[:1024]}, expect=200).json["ok"], 1024)
+    equal(client.post(target, {"messages": many[:1024]}, expect=200).json["ok_count"], 1024)
     large = {"payload": "a" * (1024 * 1024 + 1)}
     reply = client.post(target, {"messages": [large, {"payload": ""}]}, expect=200).json
     equal([r["status"] for r in reply["results"]], [413, 201])
@@ -163,7 +163,7 @@ def test_across_channels(daemon):
     client = Client(daemon)
     items = [{"channel_type": n % 3, "channel_id": f"cross-{n % 40}", "payload": str(n)} for n in range(400)]
     reply = client.post("/v1/messages:batch", {"messages": items}, expect=200).json
-    equal((reply["ok"], reply["failed"]), (400, 0))
+    equal((reply["ok_count"], reply["failed_count"]), (400, 0))
     wanted = {}
     for item, result in zip(items, reply["results"]):
         channel = (item["channel_type"], item["channel_id"])

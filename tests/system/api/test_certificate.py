@@ -90,7 +90,7 @@ def test_certificate_of_a_job(daemon):
         for room in range(20)
         for name in ("certified", "bob")
     ]
-    equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
+    equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed_count"], 0)
     begun = client.post(
         "/v1/messages:delete", {"from_uid": "certified", "erase": True, "reason": "r", "operator": "o"}, expect=202
     )
@@ -116,13 +116,13 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     first = client.post("/v1/messages:delete", body, expect=202).json
     equal(first["salt"], body["salt"])
     job = client.get(f"/v1/jobs/{first['id']}?wait_for=purged&wait=45s", expect=200).json
-    equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
-    equal((first["repeated"], first["purged_everywhere"], first["matching_messages"]), (False, False, 1))
+    equal((job["state"], job["message_count"], job["purged_everywhere"]), ("done", 1, True))
+    equal((first["repeated"], first["purged_everywhere"], first["matching_message_count"]), (False, False, 1))
     for _ in range(2):
         client.post("/v1/channels/2/salted/messages", {"payload": "later", "from_uid": "salted"}, expect=201)
     equal(
         client.post("/v1/messages:delete", body, expect=202).json,
-        {**first, "repeated": True, "purged_everywhere": None, "matching_messages": 2},
+        {**first, "repeated": True, "purged_everywhere": None, "matching_message_count": 2},
     )
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")

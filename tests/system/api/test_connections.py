@@ -181,5 +181,5 @@ def test_stops_with_waiting_reads(_daemon):
         for reader in readers:
             reader.join(30)
         for name in ("linearizable", "local"):
-            equal((answers[name].status, answers[name].json["code"]), (503, "draining"), name)
+            equal((answers[name].status, answers[name].json["code"]), (503, "stopping"), name)
         equal(waited.process.wait(30), 0)  # long before either timeout

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks api/openapi.yaml against the conventions in CONTRIBUTING.md."""
+import collections
 import re
 
 from tests.lib import check, equal
@@ -10,10 +11,22 @@ OPTIONS = {"dry_run", "erase", "clamp", "reason", "operator"}
 OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout", "redirect"}
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
 NOUNS = set(
-    "v1 admin alarms block blocks certificate changes channels checks cluster compactions config consumers delete-log"
+    "v1 admin alarms backup blocks certificate changes channels checks cluster compactions config consumers delete-log"
     " deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention slots"
-    " snapshot upgrade users version".split()
+    " upgrade version".split()
 )
+# The only names whose type depends on their object.
+SEVERAL_TYPES = {
+    "id": "the id of the object itself: nodes have numbers, and jobs, alarms and events have texts",
+    "status": "the HTTP status, as RFC 9457 demands, but a word in the replies to health checks",
+    "version": "a message has a number, and the software a text like 0.1.0",
+}
+# The integers that are no counts, apart from those that a suffix or prefix in NO_COUNT explains.
+OTHER_INTEGERS = set(
+    "channel_type feature_level from id keep last leader member newest node replaces revision served_by"
+    " since slot status term to".split()
+)
+NO_COUNT = r"(\w+_)?(at|bytes|floor|index|ms|number|seq|timestamp|version)|\w+_(before|after)|max_\w+"
 
 
 def operations(contract):
@@ -48,6 +61,49 @@ def schemas(value, name=""):
 def types_of(schema):
     types = schema.get("type", [])
     return ({types} if isinstance(types, str) else set(types)).union(*map(types_of, schema.get("oneOf", []))) - {"null"}
+
+
+def members_of(contract):
+    """Returns {name: types} for the members of all requests and replies, except WuKongIM's."""
+    document, found = contract.document, collections.defaultdict(set)
+
+    def type_of(schema):
+        schema = contract.resolve(schema)
+        if "items" in schema:
+            return f"list of {type_of(schema['items'])}"
+        forms = {type_of(form) for form in schema.get("oneOf", []) + schema.get("allOf", [])}
+        return " or ".join(sorted(forms or types_of(schema)))
+
+    def visit(value):
+        if isinstance(value, dict):
+            for name, schema in value.get("properties", {}).items():
+                found[name].add(type_of(schema))
+            value = list(value.values())
+        if isinstance(value, list):
+            for inner in value:
+                visit(inner)
+
+    visit([operation for _, _, operation in operations(contract)])
+    visit([schema for name, schema in document["components"]["schemas"].items() if not name.startswith("Wukong")])
+    return found
+
+
+def test_a_name_has_one_type(daemon):
+    several = {name: types for name, types in members_of(contract_of(daemon)).items() if len(types) > 1}
+    equal(sorted(several), sorted(SEVERAL_TYPES), several)
+
+
+def test_counts_end_in_count(daemon):
+    integers = {name for name, types in members_of(contract_of(daemon)).items() if "integer" in types}
+    others = {name for name in integers if not re.fullmatch(rf"(\w+_)?count|{NO_COUNT}", name)}
+    equal(sorted(others), sorted(OTHER_INTEGERS))
+
+
+def test_unstable_operations_say_so(daemon):
+    """Generated clients and pages show the description, and not the extension."""
+    for _, path, operation in operations(contract_of(daemon)):
+        says_so = "may change before version 1.0" in operation.get("description", "")
+        equal(operation.get("x-stability"), "unstable" if says_so else None, path)
 
 
 def test_paths(daemon):

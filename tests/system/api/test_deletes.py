@@ -7,7 +7,7 @@ import re
 import subprocess
 import time
 
-from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_until
+from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_job, wait_until
 
 from .lib import Client, path_of, seqs
 
@@ -29,7 +29,7 @@ def test_range(daemon):
                 "start_seq",
                 "end_seq",
                 "deleted_count",
-                "already_deleted",
+                "already_deleted_count",
                 "first_seq",
                 "last_seq",
                 "ranges",
@@ -40,7 +40,7 @@ def test_range(daemon):
             "start_seq": 5,
             "end_seq": 9,
             "deleted_count": 5,
-            "already_deleted": 0,
+            "already_deleted_count": 0,
             "first_seq": 1,
             "last_seq": 20,
             "ranges": spans([5, 9]),
@@ -48,13 +48,13 @@ def test_range(daemon):
         },
     )
     equal(answer["delete_id"], f"{answer['slot']}-{answer['log_index']}")
-    equal(answer["replicas"], {"applied": [1], "pending": []})
+    equal((answer["applied_nodes"], answer["pending_nodes"]), ([1], []))
     # Repeated and overlapping deletes are harmless.
     again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
-    equal((again["deleted_count"], again["already_deleted"]), (0, 5))
+    equal((again["deleted_count"], again["already_deleted_count"]), (0, 5))
     equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, False))
     wider = client.delete(f"{path}/messages?start_seq=4&end_seq=12", expect=200).json
-    equal((wider["deleted_count"], wider["already_deleted"]), (4, 5))
+    equal((wider["deleted_count"], wider["already_deleted_count"]), (4, 5))
     equal(seqs(client.page(channel)), [1, 2, 3] + list(range(13, 21)))
 
 
@@ -96,7 +96,8 @@ def test_many_ranges(daemon):
     equal({record["reason"] for record in records}, {"many"})
     all_of_it = client.delete(path, expect=200).json
     equal(
-        (all_of_it["deleted_count"], all_of_it["already_deleted"], all_of_it["ranges"]), (2500, 2500, spans([1, 5000]))
+        (all_of_it["deleted_count"], all_of_it["already_deleted_count"], all_of_it["ranges"]),
+        (2500, 2500, spans([1, 5000])),
     )
     equal(client.page(channel)["messages"], [])
 
@@ -118,7 +119,7 @@ def test_the_repetitions_of_a_delete_share_a_record(daemon):
     equal([one["delete_id"] for one in listed], first + second)
 
     again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
-    equal((again["delete_id"], again["purged_everywhere"], again["already_deleted"]), (None, None, len(odd)))
+    equal((again["delete_id"], again["purged_everywhere"], again["already_deleted_count"]), (None, None, len(odd)))
 
 
 def test_ranges_with_keep_delete_only_the_ranges(daemon):
@@ -244,7 +245,7 @@ def test_dry_run_returns_the_same(daemon):
     dry = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json
     equal(len(client.page(channel)["messages"]), 18)
     wet = client.post(f"{path}/deletes", form, expect=200).json
-    for name in ("start_seq", "end_seq", "ranges", "deleted_count", "already_deleted", "last_seq"):
+    for name in ("start_seq", "end_seq", "ranges", "deleted_count", "already_deleted_count", "last_seq"):
         equal(dry[name], wet[name], name)
 
 
@@ -305,6 +306,20 @@ def found_in_file(name, texts):
     with open(name, "rb") as file:
         data = file.read()
     return {text for text in texts if text.encode() in data}
+
+
+def test_a_compaction_is_no_erasure(_daemon):
+    """The Raft log keeps the text until a purge, as the contract says."""
+    with Daemon("--storage-ballast-bytes", "0") as daemon:
+        client, secret = Client(daemon), os.urandom(12).hex()
+        client.post("/v1/channels/2/compacted/messages", {"payload": secret}, expect=201)
+        client.delete("/v1/channels/2/compacted/messages/1", expect=200)
+        job = client.post("/v1/admin/compactions", {}, expect=202).headers["location"]
+        equal(wait_job(client, job)["state"], "done")
+        equal(found_in_files(daemon.data_dir, [secret]), {secret})
+
+        operation = client.get("/openapi.json", expect=200).json["paths"]["/v1/admin/compactions"]["post"]
+        check("no erasure" in operation["description"], operation)
 
 
 def test_erase(_daemon):

@@ -271,7 +271,7 @@ def test_cluster(daemon):
     client = Client(daemon)
     cluster = client.get("/v1/cluster", expect=200).json
     equal(len(cluster["nodes"]), 1)
-    equal(cluster["slots"]["total"], cluster["slots"]["with_leader"])
+    equal(cluster["slot_count"], cluster["led_slot_count"])
     equal([(n["id"], n["state"]) for n in cluster["nodes"]], [(1, "up")])
 
 
@@ -300,7 +300,7 @@ def test_balance(daemon):
     """A cluster of one is always balanced."""
     client = Client(daemon)
     plan = client.post("/v1/admin/leaders:balance", {"dry_run": True}, expect=200).json
-    equal(plan, {"dry_run": True, "moves": [], "before": {"1": 64}, "after": {"1": 64}})
+    equal(plan, {"dry_run": True, "moves": [], "leaders_before": {"1": 64}, "leaders_after": {"1": 64}})
     equal(client.ask("POST", "/v1/admin/leaders:balance", expect=200).json["dry_run"], False)
     client.post("/v1/admin/leaders:balance", {"dry_run": "yes"}, expect=400)
     client.post("/v1/admin/leaders:balance", [True], expect=400)
@@ -326,7 +326,7 @@ def test_log_operations(daemon):
     equal(client.page((3, "orders"))["last_seq"], 6)
 
     held = client.post("/v1/admin/delete-log:collect", {"slot": slot}, expect=200).json["items"][0]
-    equal((held["slot"], held["removed"]), (slot, 0))
+    equal((held["slot"], held["removed_count"]), (slot, 0))
     client.get("/v1/deletes/" + deleted["delete_id"], expect=200)
     done = client.ask("POST", "/v1/admin/delete-log:collect", expect=200).json
     equal((len(done["items"]), done["failed"]), (64, []))
@@ -339,7 +339,7 @@ def test_log_operations(daemon):
 
 
 def test_compactions(_daemon):
-    """A compaction removes the data of deleted messages. The job has an item per family."""
+    """A compaction frees the space of deleted messages. The job has an item per family."""
     with Daemon() as daemon:
         client = Client(daemon)
         payload = base64.b64encode(os.urandom(60000)).decode()

@@ -353,17 +353,21 @@ def test_export(daemon):
         holes = [
             seq
             for line in lines
-            if "deleted" in line and "done" not in line
-            for seq in range(line["deleted"]["start_seq"], line["deleted"]["end_seq"] + 1)
+            if "deleted_range" in line
+            for seq in range(line["deleted_range"]["start_seq"], line["deleted_range"]["end_seq"] + 1)
         ]
         equal(holes, [seq for seq in range(first, last + 1) if seq in gone], query)
         end = lines[-1]
-        equal((end["done"], end["last_seq"], end["messages"] + end["deleted"]), (True, last, last - first + 1), query)
+        equal(
+            (end["done"], end["last_seq"], end["message_count"] + end["deleted_count"]),
+            (True, last, last - first + 1),
+            query,
+        )
     equal(
         client.get("/v1/channels/4/nobody/messages:export", expect=200).lines,
-        [{"done": True, "messages": 0, "deleted": 0, "last_seq": 0}],
+        [{"done": True, "message_count": 0, "deleted_count": 0, "last_seq": 0}],
     )
-    equal(client.get(f"{path}:export?start_seq=9000", expect=200).lines[0]["messages"], 0)
+    equal(client.get(f"{path}:export?start_seq=9000", expect=200).lines[0]["message_count"], 0)
     client.get(f"{path}:export?start_seq=5&end_seq=4", expect=422)
     client.get(f"{path}:export?start_seq=0", expect=400)
     client.ask("HEAD", f"{path}:export", expect=200)
@@ -385,7 +389,7 @@ def test_large_export(daemon):
         )
     lines = Client(daemon, record=False).get(f"{path_of(channel)}/messages:export", expect=200).lines
     equal([line["payload"][:-200000] for line in lines[:-1]], [f"{n}-{i}-" for n in range(12) for i in range(10)])
-    equal(lines[-1]["messages"], 120)
+    equal(lines[-1]["message_count"], 120)
 
 
 # ---- lethectl export and import --------------------------------------------------------------------

@@ -33,8 +33,8 @@ def test_set_list_and_lift(daemon):
     for name, count in ("kept", 3), ("kept-too", 2):
         client.fill((71, name), count)
     tried = hold(client, channel_type=71, channel_id="kept", dry_run=True)
-    equal((tried["channels"], tried["messages"], tried["bytes"]), (1, 3, 3))
-    equal(hold(client, channel_type=71, dry_run=True)["messages"], 5)
+    equal((tried["channel_count"], tried["message_count"], tried["bytes"]), (1, 3, 3))
+    equal(hold(client, channel_type=71, dry_run=True)["message_count"], 5)
     equal(client.get(HOLDS, expect=200).json, {"holds": []})
 
     first = hold(client, channel_type=71, channel_id="kept")
@@ -108,7 +108,7 @@ def test_every_delete_is_refused(_daemon):
         )
         check(wukong.status >= 400 and b"legal hold" in wukong.body, wukong.body)
         tried = client.ask("PUT", path + "/retention", {"max_messages": 1, "dry_run": True}, expect=200).json
-        equal((tried["messages"], tried["held_messages"]), (0, 1499))
+        equal((tried["message_count"], tried["held_message_count"]), (0, 1499))
         daemon.restart()
         client = Client(daemon)
         client.delete(path + "/messages/1", expect=423)
@@ -125,9 +125,9 @@ def test_a_job_leaves_held_messages(_daemon):
         hold(client)
         counted = client.post("/v1/messages:count", {"from_uid": "ann"}, expect=200).json
         tried = client.post("/v1/messages:delete", {"from_uid": "ann", "dry_run": True}, expect=200).json
-        equal([(one["messages"], one["held_messages"]) for one in (counted, tried)], [(3, 2), (1, 2)])
+        equal([(one["message_count"], one["held_message_count"]) for one in (counted, tried)], [(3, 2), (1, 2)])
         path, job = run_job(daemon, from_uid="ann", erase=True)
-        equal((job["state"], job["messages"], job["held_messages"]), ("held", 1, 2))
+        equal((job["state"], job["message_count"], job["held_message_count"]), ("held", 1, 2))
         equal((seqs(client.page(HELD)), seqs(client.page(FREE))), ([1, 2], []))
         equal(client.get(path + "?wait_for=purged&wait=30s", expect=200).json["purged_everywhere"], False)
         equal([one["id"] for one in client.get("/v1/jobs?state=held", expect=200).json["jobs"]], [job["id"]])
@@ -136,16 +136,16 @@ def test_a_job_leaves_held_messages(_daemon):
         lift(client)
         client.get(path + "/certificate?wait=30s", expect=423)
         path, job = run_job(daemon, from_uid="ann", erase=True)
-        equal((job["state"], job["messages"], job["held_messages"]), ("done", 2, 0))
+        equal((job["state"], job["message_count"], job["held_message_count"]), ("done", 2, 0))
         client.get(path + "/certificate?wait=30s", expect=200)
 
         hold(client)
         tried = client.post(
             "/v1/messages:delete", {"channel_type": 2, "forget_channels": True, "dry_run": True}, expect=200
         )
-        equal(tried.json["held_empty_channels"], 1)
+        equal(tried.json["held_empty_channel_count"], 1)
         path, job = run_job(daemon, channel_type=2, forget_channels=True)
-        equal((job["state"], job["held_messages"]), ("held", 0))
+        equal((job["state"], job["held_message_count"]), ("held", 0))
         equal([one["channel_id"] for one in client.get("/v1/channels", expect=200).json["channels"]], ["sales-1"])
 
 
@@ -207,8 +207,8 @@ def test_the_dry_run_of_a_lift_counts_what_is_deleted(_daemon):
 
         before = sizes()
         tried = client.delete(HOLDS + "/case?dry_run=true", expect=200).json
-        equal((tried["dry_run"], tried["messages"], tried["channels"]), (True, 6 + 3000 + 7, 3))
-        equal(client.delete(HOLDS + "/other?dry_run=true", expect=200).json["messages"], 0)
+        equal((tried["dry_run"], tried["message_count"], tried["channel_count"]), (True, 6 + 3000 + 7, 3))
+        equal(client.delete(HOLDS + "/other?dry_run=true", expect=200).json["message_count"], 0)
         client.delete(HOLDS + "/none?dry_run=true", expect=404)
 
         said = "would delete 3,013 messages in 3 channels"
@@ -216,7 +216,9 @@ def test_the_dry_run_of_a_lift_counts_what_is_deleted(_daemon):
         code, asked = in_terminal([LETHECTL, "hold", "lift", "case", "--reason", "r", "--server", daemon.address])
         check(code == 0 and said in asked, asked)
 
-        wait_until(lambda: sum(sizes().values()) <= sum(before.values()) - tried["messages"], 60, "expiry catches up")
+        wait_until(
+            lambda: sum(sizes().values()) <= sum(before.values()) - tried["message_count"], 60, "expiry catches up"
+        )
         equal(sizes(), before | {"sales-age": 1, "sales-ttl": 1, "sales-limit": 3})
 
 

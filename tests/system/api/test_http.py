@@ -33,7 +33,7 @@ def test_head_and_options(daemon):
 
 def test_a_reply_for_a_channel_names_its_leader(daemon):
     client = Client(daemon)
-    slot_count = client.ask("GET", "/v1/cluster", expect=200).json["slots"]["total"]
+    slot_count = client.ask("GET", "/v1/cluster", expect=200).json["slot_count"]
     channel = "/v1/channels/2/hinted"
     for reply in (
         client.post(f"{channel}/messages", {"payload": "hi"}, expect=201),

@@ -81,12 +81,12 @@ def test_bad_lines_change_nothing(daemon):
     client, path = Client(daemon), path_of((2, "bad-holes"))
     hole = {"start_seq": 1, "end_seq": 2}
     lines = [
-        {"deleted": [1, 2]},
-        {"deleted": {"start_seq": 1}},
-        {"deleted": hole | {"x": 1}},
-        {"deleted": hole, "payload": "a"},
-        {"deleted": hole, "skipped": hole},
-        {"deleted": hole | {"end_seq": 2**62}},
+        {"deleted_range": [1, 2]},
+        {"deleted_range": {"start_seq": 1}},
+        {"deleted_range": hole | {"x": 1}},
+        {"deleted_range": hole, "payload": "a"},
+        {"deleted_range": hole, "skipped_range": hole},
+        {"deleted_range": hole | {"end_seq": 2**62}},
         {"payload": "a", "message_seq": 0},
         {"payload": "a", "message_seq": 1, "expected_last_seq": 0},
         {"payload": "a", "version": 2},
@@ -94,16 +94,16 @@ def test_bad_lines_change_nothing(daemon):
         {"payload": "a", "timestamp": OLD, "expires_at": OLD},
         {"payload": "a", "expires_at": OLD * 2},
         {"payload": "a", "timestamp": OLD, "version": 2, "edited_at": OLD * 9},
-        {"deleted": hole | {"start_seq": 3}},
-        {"deleted": hole | {"start_seq": 2}},
+        {"deleted_range": hole | {"start_seq": 3}},
+        {"deleted_range": hole | {"start_seq": 2}},
         {"payload": "a", "message_seq": 2},
     ]
     equal(
         statuses(client.post(f"{path}/messages:batch", text_of(lines).encode(), NDJSON, 200)),
         ["bad_parameter"] * 12 + ["timestamp_in_future", "bad_range", "seq_mismatch", "seq_mismatch"],
     )
-    client.post(f"{path}/messages:batch?atomic=1", {"messages": [{"deleted": hole}]}, expect=400)
-    client.post(f"{path}/messages", {"deleted": hole}, expect=400)
+    client.post(f"{path}/messages:batch?atomic=1", {"messages": [{"deleted_range": hole}]}, expect=400)
+    client.post(f"{path}/messages", {"deleted_range": hole}, expect=400)
     equal(client.get("/v1/channels?channel_prefix=bad-holes", expect=200).json["channels"], [])
 
 
@@ -113,8 +113,8 @@ def test_seqs_need_roles(_daemon):
         it.tokens[name] = make_token(name, roles, it.file)
     lines = [
         line_of("a", "x", message_seq=1),
-        {"channel_type": 2, "channel_id": "a", "deleted": {"start_seq": 2, "end_seq": 9}},
-        {"channel_type": 2, "channel_id": "b", "skipped": {"start_seq": 1, "end_seq": 9}},
+        {"channel_type": 2, "channel_id": "a", "deleted_range": {"start_seq": 2, "end_seq": 9}},
+        {"channel_type": 2, "channel_id": "b", "skipped_range": {"start_seq": 1, "end_seq": 9}},
         line_of("c", "x", timestamp=OLD),
     ]
     with it:
@@ -366,7 +366,7 @@ def test_settings_and_ages(_daemon):
             "max_idle": "30d",
             "dry_run": True,
         }
-        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["messages"], 1)
+        equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["message_count"], 1)
 
 
 def test_resume(daemon):

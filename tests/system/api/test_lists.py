@@ -99,13 +99,13 @@ def test_pages_among_many_empty_channels(_daemon):
         for start in range(0, len(names), 1000):
             items = [
                 (
-                    {"channel_type": 2, "channel_id": name, "deleted": {"start_seq": 1, "end_seq": 1}}
+                    {"channel_type": 2, "channel_id": name, "deleted_range": {"start_seq": 1, "end_seq": 1}}
                     if int(name[1:]) % 100
                     else {"channel_type": 2, "channel_id": name, "payload": ""}
                 )
                 for name in names[start : start + 1000]
             ]
-            equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
+            equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed_count"], 0)
         for limit, pages in (1000, 2), (100, 3):
             got, cursor = [], ""
             while cursor is not None:

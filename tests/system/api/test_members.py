@@ -43,10 +43,9 @@ def test_changes_are_refused(daemon):
         equal(client.post("/v1/admin/nodes", body, expect=400).json["code"], "bad_parameter", f"{body}")
     problem = client.post("/v1/admin/nodes", {"name": "4", "address": "h:1"}, expect=409).json
     check("cluster.members" in problem["detail"], problem)
-    for what in ("promote", "drain", "undrain"):
+    for what in ("drain", "undrain"):
         equal(client.post(f"/v1/admin/nodes/9:{what}", {}, expect=404).json["code"], "not_found", what)
         client.post(f"/v1/admin/nodes/1:{what}", {"dry_run": "yes"}, expect=400)
-    client.post("/v1/admin/nodes/1:promote", {}, expect=409)
     client.post("/v1/admin/nodes/1:undrain", {}, expect=409)
     client.post("/v1/admin/nodes/1:drain", {}, expect=409)  # no other node could lead
     client.delete("/v1/admin/nodes/1", expect=409)
@@ -94,27 +93,33 @@ def test_jobs_of_the_cluster(_daemon):
 
 def test_a_client_reports_its_backup(daemon):
     client = Client(daemon)
-    identity = client.get("/v1/cluster", expect=200).json["identity"]
-    client.get("/v1/admin/snapshot?saved=0123456789abcdef", expect=409)
-    client.get(f"/v1/admin/snapshot?saved={identity}", expect=204)
+    identity = client.get("/v1/cluster", expect=200).json["cluster_id"]
+    confirm = "/v1/admin/backup:confirm"
+    for method in ("GET", "HEAD"):  # whatever repeats or checks a URL must not make the last backup look new
+        client.ask(method, confirm, expect=405)
+        client.ask(method, "/v1/admin/backup?slot=0", expect=200)
+    client.post(confirm, {"cluster_id": "0123456789abcdef"}, expect=409)
+    equal(client.get("/v1/cluster", expect=200).json["last_backup"], None)
+
+    client.post(confirm, {"cluster_id": identity}, expect=204)
     backup = client.get("/v1/cluster", expect=200).json["last_backup"]
     check(backup["ended_at"] > 0 and backup["age_ms"] < 600_000, backup)
 
     equal(client.get("/v1/cluster", expect=200).json["last_full_backup"], None)
-    client.get("/v1/admin/snapshot?full=true", expect=400)
-    client.get(f"/v1/admin/snapshot?saved={identity}&full=true", expect=204)
+    client.post(confirm, {"full": True}, expect=400)
+    client.post(confirm, {"cluster_id": identity, "full": True}, expect=204)
     check(client.get("/v1/cluster", expect=200).json["last_full_backup"]["ended_at"] >= backup["ended_at"], backup)
 
 
-def test_snapshot(daemon):
+def test_backup(daemon):
     client = Client(daemon)
     full, differential = (
-        client.get(f"/v1/admin/snapshot?slot=0{since}", expect=200).body for since in ("", "&since=1")
+        client.get(f"/v1/admin/backup?slot=0{since}", expect=200).body for since in ("", "&since_index=1")
     )
     check(full and differential and full != differential)
-    client.get("/v1/admin/snapshot?since=1", expect=400)
-    client.get("/v1/admin/snapshot?slot=0&since=1000000000000", expect=409)
-    client.get("/v1/admin/snapshot?slot=65536", expect=400)
+    client.get("/v1/admin/backup?since_index=1", expect=400)
+    client.get("/v1/admin/backup?slot=0&since_index=1000000000000", expect=409)
+    client.get("/v1/admin/backup?slot=65536", expect=400)
 
 
 def test_failures_inside_replies():

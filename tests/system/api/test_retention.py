@@ -20,10 +20,10 @@ def test_dry_run_of_limits(daemon):
             client.send((6, name), timestamp=1500000000000)
     client.send(channel)
     reply = client.ask("PUT", path, {"max_age": "6m", "dry_run": True}, expect=200).json
-    equal((reply["dry_run"], reply["messages"], reply["max_age"]), (True, 3, "6m"))
+    equal((reply["dry_run"], reply["message_count"], reply["max_age"]), (True, 3, "6m"))
     equal(
         client.ask("PUT", "/v1/channels/6/untried/retention", {"max_age": "6m", "dry_run": True}, expect=200).json[
-            "messages"
+            "message_count"
         ],
         0,
     )
@@ -161,7 +161,7 @@ def test_rules(_daemon):
             check(word in put("bad", 400, **body)["detail"], body)
         put("-bad", 400, all=True, max_age="1d")
         found = put("a", channel_type=2, channel_prefix="a-", max_messages=2, dry_run=True)
-        equal((found["messages"], found["channels"]), (5, 2))
+        equal((found["message_count"], found["channel_count"]), (5, 2))
         equal(client.get("/v1/retention", expect=200).json, {"rules": []})
 
         rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)

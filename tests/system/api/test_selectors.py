@@ -68,14 +68,14 @@ def test_count_export_and_delete_agree(_daemon):
                 client.post(ROUTES[0], selector, expect=200).json,
                 client.post(ROUTES[2], {**selector, "dry_run": True}, expect=200).json,
             ):
-                equal((counts["messages"], counts["channels"]), (len(wanted), len(channels)), selector)
+                equal((counts["message_count"], counts["channel_count"]), (len(wanted), len(channels)), selector)
                 equal({(one["channel_type"], one["channel_id"]) for one in counts["example_channels"]}, channels)
             lines = export(client, selector)
             equal(sorted(map(key, lines)), sorted(wanted), selector)
             equal(export(client, selector, "?cursor=" + lines[0]["cursor"]), lines[1:], selector)
             job = wait_job(client, client.post(ROUTES[2], selector, expect=202).headers["location"], 60)
             equal(
-                (job["state"], job["messages"], job.get("from_uid"), job.get("channel_id")),
+                (job["state"], job["message_count"], job.get("from_uid"), job.get("channel_id")),
                 ("done", len(wanted), None, None),
                 selector,
             )
@@ -133,7 +133,7 @@ def test_mistakes_are_refused(daemon):
         equal(client.post(route, selector, expect=400).json["code"], "bad_parameter", selector)
     for selector in [{"reason": "x"}, {"from_uids": ["x", "y"], "block": True}, {"channel_id": "x", "block": True}]:
         client.post(ROUTES[2], selector, expect=400)
-    equal(client.post(ROUTES[0], {"from_uids": [f"x{n}" for n in range(1000)]}, expect=200).json["messages"], 0)
+    equal(client.post(ROUTES[0], {"from_uids": [f"x{n}" for n in range(1000)]}, expect=200).json["message_count"], 0)
 
 
 def test_token_for_a_prefix(_daemon):
@@ -157,7 +157,7 @@ def test_token_for_a_prefix(_daemon):
         ):
             it.ask("part", "POST", route, selector, expect=403)
         it.ask("part", "POST", ROUTES[2], {**inside, "block": True}, expect=403)
-        it.ask("part", "DELETE", "/v1/users/ann/block", expect=403)
+        it.ask("part", "DELETE", "/v1/blocks/ann", expect=403)
         it.ask("twin", "POST", ROUTES[1], inside, expect=403)
         for target in [
             "/v1/channels?channel_type=2",
@@ -174,7 +174,7 @@ def test_token_for_a_prefix(_daemon):
             it.ask("part", "GET", target, expect=403)
 
         counted = it.ask("part", "POST", ROUTES[0], inside, expect=200).json
-        equal((counted["messages"], "blocked" in counted), (3, False))
+        equal((counted["message_count"], "blocked" in counted), (3, False))
         equal(len(it.ask("part", "POST", ROUTES[1], inside, expect=200).body.splitlines()), 4)
         own = it.ask("part", "POST", ROUTES[2], {**inside, "erase": True}, expect=202).headers["location"]
         other = it.ask(
@@ -182,7 +182,7 @@ def test_token_for_a_prefix(_daemon):
         ).headers["location"]
         for who, job in [("part", own), ("gdpr", other)]:
             wait_until(lambda: it.ask(who, "GET", job + "/certificate").status == 200, 60, "there is a certificate")
-        equal(it.ask("part", "GET", own, expect=200).json["messages"], 3)
+        equal(it.ask("part", "GET", own, expect=200).json["message_count"], 3)
         it.ask("part", "POST", own + ":cancel", {}, expect=409)  # it has ended
         for who, job in [("part", other), ("twin", own)]:
             it.ask(who, "GET", job, expect=404)

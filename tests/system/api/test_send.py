@@ -148,7 +148,7 @@ def test_duplicates(daemon):
     equal(reply.json["code"], "client_msg_no_reused")
     client.delete(f"{path_of(channel)}/messages?start_seq=1&end_seq=1", expect=200)
     gone = client.send(channel, client_msg_no="n1", from_uid="u", expect=200)
-    equal((gone["duplicate"], gone["deleted"], gone["message_seq"]), (True, True, 1))
+    equal((gone["duplicate"], gone["is_deleted"], gone["message_seq"]), (True, True, 1))
     equal(seqs(client.page(channel)), [2])
 
 

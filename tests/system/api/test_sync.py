@@ -64,7 +64,7 @@ def test_inbox(daemon):
     more, got = sync(client, [item("inbox-1", read_seq=10), item("inbox-2"), item("inbox-none")], newest=1)
     equal((more, list(got)), (False, ["inbox-1", "inbox-2", "inbox-none"]))
     equal(
-        [(seqs(one), one["unread"], one["last_seq"], one.get("gap")) for one in got.values()],
+        [(seqs(one), one["unread_count"], one["last_seq"], one.get("gap")) for one in got.values()],
         [([20], 10, 20, *spans([1, 19])), ([1], 1, 1, None), ([], 0, 0, None)],
     )
     items = [item(name, one["position"], read_seq=10) for name, one in got.items()]
@@ -76,7 +76,7 @@ def test_inbox(daemon):
     room = got["inbox-1"]
     equal((more, list(got), seqs(room)), (False, ["inbox-1"], list(range(76, 96))))
     equal(
-        (room["status"], room["last_seq"], room["unread"], room["deleted"], room["gap"]),
+        (room["status"], room["last_seq"], room["unread_count"], room["deleted"], room["gap"]),
         (200, 95, 77, spans([3, 3], [12, 19]), *spans([21, 75])),
     )
 
@@ -88,7 +88,7 @@ def test_the_unread_count_stops_after_many_deleted_ranges(daemon):
 
     def unread(read_seq):
         room = sync(client, [item("sieve", read_seq=read_seq)], newest=1)[1]["sieve"]
-        return room["unread"], room.get("unread_is_lower_bound", False)
+        return room["unread_count"], room.get("unread_is_lower_bound", False)
 
     equal([unread(seq) for seq in (0, 1000, 4000, 7000, 8000)], [(left, False) for left in (5000, 4500, 3000, 1000, 0)])
     equal(unread(3000), (1001, True))
@@ -221,7 +221,8 @@ def test_ten_thousand_waits_fit_into_the_default_memory(_daemon):
         finally:
             client.send((2, "room-0000123"))
         equal(
-            {name: (one["last_seq"], one["unread"]) for name, one in synced.result().items()}, {"room-0000123": (1, 0)}
+            {name: (one["last_seq"], one["unread_count"]) for name, one in synced.result().items()},
+            {"room-0000123": (1, 0)},
         )
 
 

@@ -17,8 +17,8 @@ from .test_access import Guarded, logged, make_token
 NAMES = ["ann", "a/b", "..%2f", 'ü 漢字 "q"', "x" * 255, "user+1@example.org?x=1#y", "messages"]
 
 
-def user(name):
-    return "/v1/users/" + urllib.parse.quote(name, safe="")
+def block_of(name):
+    return "/v1/blocks/" + urllib.parse.quote(name, safe="")
 
 
 def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
@@ -30,13 +30,13 @@ def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
         for n in range(messages)
         for sender in (name, "bob")
     ]
-    equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
+    equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed_count"], 0)
     return rooms
 
 
 def figures(client, name):
     found = client.post("/v1/messages:count", {"from_uid": name}, expect=200).json
-    return found["messages"], found["channels"], found["bytes"], found["blocked"]
+    return found["message_count"], found["channel_count"], found["bytes"], found["blocked"]
 
 
 def begin(client, name, **more):
@@ -69,7 +69,7 @@ def test_counts_and_deletes(daemon):
         equal(figures(client, name), (12, 3, 12, False), name)
         found = wait_for(client, begin(client, name, reason="gdpr", operator="me"))
         equal(
-            (found["messages"], found["deletes"], found["progress"], found["from_uid"], found["reason"]),
+            (found["message_count"], found["delete_count"], found["progress"], found["from_uid"], found["reason"]),
             (12, 3, 1, None, "gdpr"),
             name,
         )
@@ -102,13 +102,13 @@ def test_filters(daemon):
         ({"before": int(time.time() + 3600) * 1000}, (31, 10)),
     ]:
         dry = client.post("/v1/messages:delete", {"from_uid": "eve", "dry_run": True, **more}, expect=200).json
-        equal((dry["dry_run"], dry["messages"], dry["channels"]), (True, *wanted), more)
+        equal((dry["dry_run"], dry["message_count"], dry["channel_count"]), (True, *wanted), more)
     equal(figures(client, "eve")[:2], (31, 10), "after dry runs")
     found = wait_for(client, begin(client, "eve", channel_type=2, channel_prefix="work"))
-    equal((found["messages"], found["channel_type"], found["channel_prefix"]), (12, 2, "work"))
+    equal((found["message_count"], found["channel_type"], found["channel_prefix"]), (12, 2, "work"))
     found = wait_for(client, begin(client, "eve", before=between))
-    equal((found["messages"], found["before"]), (16, between))
-    equal(wait_for(client, begin(client, "eve", before="-1h"))["messages"], 0)
+    equal((found["message_count"], found["before_timestamp"]), (16, between))
+    equal(wait_for(client, begin(client, "eve", before="-1h"))["message_count"], 0)
     equal(figures(client, "eve")[:2], (3, 3), "after deletes")
 
 
@@ -117,7 +117,7 @@ def test_export(daemon):
     rooms = write(client, "kim", channels=8, messages=30)
     client.send(rooms[0], {"a": [1]}, payload_encoding="json", from_uid="kim")
     lines = export(client, "kim").lines
-    equal(lines.pop(), {"done": True, "messages": 241, "channels": 8})
+    equal(lines.pop(), {"done": True, "message_count": 241, "channel_count": 8})
     found = {}
     for line in lines:
         equal(line["from_uid"], "kim")
@@ -126,9 +126,9 @@ def test_export(daemon):
     for at in (0, 100, 239, 240):  # the export can continue after any line
         rest = export(client, "kim", f"?cursor={lines[at]['cursor']}").lines
         equal(rest[:-1], lines[at + 1 :], at)
-        equal(rest[-1], {"done": True, "messages": 241, "channels": 8}, at)
+        equal(rest[-1], {"done": True, "message_count": 241, "channel_count": 8}, at)
     export(client, "bob", f"?cursor={lines[0]['cursor']}", expect=400)
-    equal(export(client, "nobody").lines, [{"done": True, "messages": 0, "channels": 0}])
+    equal(export(client, "nobody").lines, [{"done": True, "message_count": 0, "channel_count": 0}])
 
 
 def test_large_export(daemon):
@@ -142,8 +142,8 @@ def test_large_export(daemon):
     equal(figures(client, "lee"), (31, 1, 600002, False))
     lines = export(client, "lee").lines
     equal([line["message_seq"] for line in lines[:-1]], [*range(5001, 5031), 10031])
-    equal(lines[-1], {"done": True, "messages": 31, "channels": 1})
-    equal(wait_for(client, begin(client, "lee"))["messages"], 31)
+    equal(lines[-1], {"done": True, "message_count": 31, "channel_count": 1})
+    equal(wait_for(client, begin(client, "lee"))["message_count"], 31)
 
 
 def test_block(daemon):
@@ -166,7 +166,7 @@ def test_block(daemon):
     equal(wait_for(client, job)["from_uid"], "mallory")  # needed as long as the user is blocked
     equal(figures(client, "mallory"), (0, 0, 0, True))
     for _ in range(2):
-        equal(client.delete(user("mallory") + "/block", expect=200).json, {"from_uid": "mallory", "blocked": False})
+        equal(client.delete(block_of("mallory"), expect=200).json, {"from_uid": "mallory", "blocked": False})
     equal(client.get(job, expect=200).json["from_uid"], None)
     client.send(room, from_uid="mallory")
     equal(figures(client, "mallory"), (1, 1, 2, False))
@@ -179,10 +179,10 @@ def test_repeated_requests(daemon):
     jobs = [begin(client, "rex") for _ in range(3)]
     check(len(set(jobs)) == 3, jobs)
     client.send((2, "users-later"), from_uid="rex")
-    equal(sum(wait_for(client, job)["messages"] for job in jobs), 12)
+    equal(sum(wait_for(client, job)["message_count"] for job in jobs), 12)
     equal(figures(client, "rex")[:2], (1, 1))
-    equal(wait_for(client, begin(client, "rex"))["messages"], 1)
-    equal(wait_for(client, begin(client, "nobody"))["messages"], 0)
+    equal(wait_for(client, begin(client, "rex"))["message_count"], 1)
+    equal(wait_for(client, begin(client, "nobody"))["message_count"], 0)
     listed = client.get("/v1/jobs", expect=200).json
     equal([job["id"] for job in listed["jobs"] if "/v1/jobs/" + job["id"] in jobs], [job[9:] for job in reversed(jobs)])
 
@@ -196,7 +196,7 @@ def test_wukong_senders(daemon):
         "/message/send", {"channel_id": "wim", "channel_type": 1, "from_uid": "zoe", "payload": "aGk="}, expect=200
     )
     equal(figures(client, "wim")[:2], (2, 2))
-    equal(wait_for(client, begin(client, "wim", block=True))["messages"], 2)
+    equal(wait_for(client, begin(client, "wim", block=True))["message_count"], 2)
     left = client.post(
         "/channel/messagesync", {"login_uid": "zoe", "channel_id": "wim", "channel_type": 1, "limit": 10}, expect=200
     ).json["messages"]
@@ -210,7 +210,7 @@ def test_wukong_senders(daemon):
 def test_bad_requests(daemon):
     client = Client(daemon)
     for name, words in [("x" * 256, "256 bytes"), ("%ff", "UTF-8"), ("a%0ab", "control characters")]:
-        refused = client.delete(f"/v1/users/{name}/block", expect=400)
+        refused = client.delete(f"/v1/blocks/{name}", expect=400)
         check(words in refused.json["detail"], words, refused)
     for more, words in [
         ({"before": 17600000000000}, "future"),
@@ -231,7 +231,7 @@ def begin_and_cancel(client, name):
     reply = client.post(job + ":cancel", {})
     check(reply.status in (200, 409), reply.body)
     if reply.status == 409:
-        client.delete(f"/v1/users/{name}/block", expect=200)
+        client.delete(f"/v1/blocks/{name}", expect=200)
     return job if reply.status == 200 else None
 
 
@@ -243,7 +243,7 @@ def test_cancel(_daemon):
         done = begin(client, "cay")
         job = wait_until(lambda: begin_and_cancel(client, "ann"), 120, "a job is cancelled before it ends")
         client.post(job + ":cancel", {}, expect=409)
-        deleted = wait_for(client, job, "cancelled")["messages"]
+        deleted = wait_for(client, job, "cancelled")["message_count"]
         left = figures(client, "ann")
         equal((left[0] + deleted, left[3]), (5000, False))
         first.stop(30)
@@ -296,7 +296,7 @@ def test_jobs_with_a_node_down(_daemon):
         wait_until(lambda: not client.get(jobs[-1], expect=200).json["cancellable"], 60, "the job only waits")
         waiting = client.get(jobs[-1], expect=200).json
         equal((waiting["state"], waiting["from_uid"]), ("running", users[-1]))
-        equal(len(waiting["items"]) + waiting["items_left_out"], waiting["items_count"])
+        equal(len(waiting["items"]) + waiting["left_out_count"], waiting["item_count"])
         equal({one["node"] for one in waiting["items"][0]["nodes"] if one["result"] == "pending"}, {3})
         client.post(jobs[-1] + ":cancel", {}, expect=409)
         for state in ("open", "running"):
@@ -343,7 +343,7 @@ def test_tokens_and_logs(_daemon):
             ("app", "delete", 403),
         ]:
             it.ask(who, "POST", "/v1/messages:" + verb, winston, expect=status)
-        it.ask("app", "DELETE", "/v1/users/Winston/block", expect=403)
+        it.ask("app", "DELETE", "/v1/blocks/Winston", expect=403)
         job = it.ask("gdpr", "POST", "/v1/messages:delete", {**winston, "reason": "Winston"}, expect=202).json["id"]
         wait_until(
             lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 60, "the job ends"
@@ -356,7 +356,7 @@ def test_tokens_and_logs(_daemon):
             "audit",
             f"operator=part method=POST {users} status=403",
             f"operator=app method=POST {users} status=403",
-            "/block status=403",
+            "/v1/blocks/{from_uid} status=403",
             f"operator=gdpr method=POST {users} job={job} status=202 result=ok",
         )
         check("Winston" not in it.daemon.log_text(), "the log has the name")
@@ -383,7 +383,7 @@ def test_a_job_expires_as_a_whole(_daemon):
 
 def test_the_access_log_has_no_user_of_a_request_without_a_route(_daemon):
     with Daemon("--log-access=true") as daemon:
-        daemon.ask("PUT", "/v1/users/Winston/block", expect=405)
+        daemon.ask("PUT", "/v1/blocks/Winston", expect=405)
         daemon.ask("DELETE", "/v1/users/Winston/message", expect=404)
         wait_until(
             lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged"

@@ -501,7 +501,7 @@ def test_odd_payloads_stop_nothing(site):
     messages.append({"payload": "/wA=", "payload_encoding": "base64"})
     body = {"messages": [one | {"from_uid": user.id, "client_msg_no": str(at)} for at, one in enumerate(messages)]}
     for channel_type in (2, 3):
-        equal(site.node.ask("POST", f"{user.path(channel_type)}/messages:batch", body).json["failed"], 0)
+        equal(site.node.ask("POST", f"{user.path(channel_type)}/messages:batch", body).json["failed_count"], 0)
     equal(user.titles(), ["Untitled"])
     check("/wA=" in [one["content"] for one in user.ask("GET", "/export").json["messages"]], "bytes in the export")
 

@@ -13,7 +13,7 @@ OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application
 OTHER_FORMS = {
     "deleteMessage": "delete",
     "deleteMessageRange": "delete_range",
-    "deleteChannel": "clear",
+    "clearChannel": "clear",
     "exportMessages": "export",
     "tailMessages": "tail",
     "followChanges": "feed",
@@ -66,7 +66,7 @@ def call_each_method(nodes, call, use):
     check(room in [one["channel"] for one in use("channels", None)])
     use("sync", "$cache", [room])
     equal(len(call.last["cache"][room]["messages"]), 11)
-    equal(use("count", name)["messages"], 11)
+    equal(use("count", name)["message_count"], 11)
     equal([(one["channel"], one["message_seq"]) for one in use("export", name)], [(room, n) for n in range(1, 12)])
 
     delete_id = use("delete", room, 1)["delete_id"]

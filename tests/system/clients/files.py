@@ -367,7 +367,7 @@ def test_a_node_without_a_cluster_is_no_other_cluster(node):
     bucket.send("team")
 
     def unjoined(path, reply):
-        return json.dumps(reply.json | {"identity": None}).encode() if path == "/v1/cluster" else reply.body
+        return json.dumps(reply.json | {"cluster_id": None}).encode() if path == "/v1/cluster" else reply.body
 
     with proxy(node, unjoined) as server:
         equal((bucket.sweep(0, server), bucket.ledgers), ({"error": "no_leader"}, {}))

@@ -80,7 +80,7 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
         call("sync", "$cache", [room], newest=2)
         call("feed", call.name, "$store", prefix=room)
         copy = call.last["cache"][room]
-        return payloads(copy["messages"]), copy["unread"], sorted(payloads(call.last["rows"]))
+        return payloads(copy["messages"]), copy["unread_count"], sorted(payloads(call.last["rows"]))
 
     seqs = [one["message_seq"] for one in call.fill(room, 5, user)]
     equal(copies(), ([4, 5], 5, [1, 2, 3, 4, 5]))
@@ -112,7 +112,7 @@ def test_lost_replies(nodes, call):
         check(call("send", room, 0, from_uid=user)["duplicate"])
         call.fill(room, 2, user)
         equal(call("edit", room, 1, 10, expected_version=1)["version"], 2)
-        equal(call("delete", room, 2)["already_deleted"], 1)
+        equal(call("delete", room, 2)["already_deleted_count"], 1)
         equal(payloads(call("history", room)), [10, 2])
         faults += [intact, lost_before_a_send]  # the first request of clear only counts
         call("clear", room)
@@ -246,7 +246,7 @@ def test_a_copy_that_no_delete_can_reach_is_emptied(nodes, call):
         equal((call("outcomes", "watch", "$cache", [room], count=2), saved(call, room)), ([[room], "forbidden"], []))
 
     call("sync", "$cache", [room])
-    equal((saved(call, room), call.last["cache"][room]["unread"]), ([1, 2], 1))
+    equal((saved(call, room), call.last["cache"][room]["unread_count"]), ([1, 2], 1))
 
 
 def test_a_damaged_message_is_reported_after_the_others(nodes, call):
@@ -400,7 +400,7 @@ def test_erasure_by_selector(_nodes, call):
     for users, options in ((user, {"before": None}), ("$anyone", {}), ("$anyone", {"all": "false"})):
         equal(call.error("count", users, **options), ["Invalid", "bad_parameter"], options)
     equal(call.error("clear", outside, keep=None), ["Invalid", "bad_parameter"])
-    equal(call("count", "$anyone", channel=outside)["messages"], 1)
+    equal(call("count", "$anyone", channel=outside)["message_count"], 1)
 
 
 def test_a_condition_survives_a_proxy(nodes, call):
@@ -433,11 +433,11 @@ def test_a_legal_hold(_nodes, call):
     equal(call.error("delete", room, 1), ["Held", "held"])
     equal(call.error("clear", room), ["Held", "held"])
     equal(call.error("edit", room, 1, "a", expected_version=1), ["Held", "held"])
-    equal((call.error("erase", name), call.last["problem"]["held_messages"]), (["Held", "held"], 3))
-    equal(call("count", name)["messages"], 3)
+    equal((call.error("erase", name), call.last["problem"]["held_message_count"]), (["Held", "held"], 3))
+    equal(call("count", name)["message_count"], 3)
     call("request", "DELETE", f"/v1/admin/holds/{name}", query={"reason": "closed"}, repeatable=True)
     call("erase", name)
-    equal(call("count", name)["messages"], 0)
+    equal(call("count", name)["message_count"], 0)
 
 
 def export_of_several_requests(nodes, call):
@@ -482,7 +482,7 @@ def test_inbox_and_scrolling_are_one_copy(_nodes, call):
     call("mark_read", "$cache", room, 10)
     check(call.last["cache"][room]["unread_is_lower_bound"])
     after_sync()
-    equal([call.last["cache"][room][name] for name in ("unread", "unread_is_lower_bound")], [50, False])
+    equal([call.last["cache"][room][name] for name in ("unread_count", "unread_is_lower_bound")], [50, False])
 
     call("delete", room, [52, 57])
     call("edit", room, 53, 530, expected_version=1)
@@ -508,7 +508,7 @@ def test_an_unread_count_that_is_a_lower_bound(nodes, call):
 
     def count_after_sync():
         changed = call("sync", "$cache", [room], newest=1)
-        return changed, *(call.last["cache"][room][name] for name in ("unread", "unread_is_lower_bound"))
+        return changed, *(call.last["cache"][room][name] for name in ("unread_count", "unread_is_lower_bound"))
 
     for _ in range(5):
         nodes.node(1).insist("POST", f"/v1/channels/{room}/messages:batch", {"messages": [{"payload": ""}] * 1000})

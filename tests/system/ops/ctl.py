@@ -96,7 +96,7 @@ def test_full_sync(cluster):
 
     def level():
         rows = json.loads(good(cluster, "replicas", "--slot", "3", "-o", "json"))["replicas"]
-        return all(r["state"] == "replicate" and r["lag"] == 0 for r in rows) and len(rows) == 3
+        return all(r["state"] == "replicate" and r["lag_count"] == 0 for r in rows) and len(rows) == 3
 
     retry(level, 60, "all replicas are up to date after the full copy")
 
@@ -269,7 +269,7 @@ def test_user(cluster):
             )
     good(cluster, "import", path)
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
-    check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["messages"] == count, "messages")
+    check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["message_count"] == count, "message_count")
     environment = watchable_environment(cluster)
     with subprocess.Popen(
         [LETHECTL, "user", "export", "ann/1", "--quiet"],

@@ -140,7 +140,7 @@ def live_through_trouble(commands_of):
         def described():
             return node.insist("GET", "/v1/cluster", expect=200).json
 
-        identity = described()["identity"]
+        identity = described()["cluster_id"]
         send("night")
         schedule.run(schedule.full, 0)
         (first,), full_at = schedule.fulls(), described()["last_full_backup"]["ended_at"]

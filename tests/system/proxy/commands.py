@@ -129,7 +129,6 @@ def use_cluster(ctl, name):
         "full-sync 2 9 --yes",
         "node add 1@127.0.0.1:1 --dry-run",
         "node replace 9 4@127.0.0.1:1 --dry-run",
-        "node promote 9 --dry-run",
         "node undrain 9 --dry-run",
         "node remove 9 --dry-run",
     ):

@@ -58,7 +58,7 @@ def install(folder):
         [LETHED, "token", "--file", certs / "tokens", "--name", "ops", "--roles", "read,write,delete,admin,metrics"]
     )[1].strip()
     (folder / "lethe.env").write_text(f"export LETHE_CACERT={certs}/ca.crt LETHE_TOKEN={token}\n")
-    cluster = Cluster(folder, 3, 8, cluster_id="orders", defaults={})
+    cluster = Cluster(folder, 3, 8, cluster_name="orders", defaults={})
     for node in cluster.nodes:
         files = {"certificate": f"{certs}/node-{node.id}.crt", "key": f"{certs}/node-{node.id}.key"}
         node.settings["auth"] = {"tokens_file": shutil.copy(certs / "tokens", node.directory)}
@@ -232,7 +232,7 @@ def test_requests(proxy, _cluster):
     reply = proxy.repeat(
         "POST", f"{path}/messages:batch", batch, {"Content-Type": "application/x-ndjson", "Accept": "application/json"}
     )
-    check(reply["ok"] == 8, f"body of 8 MiB: {reply}")
+    check(reply["ok_count"] == 8, f"body of 8 MiB: {reply}")
 
 
 def test_tail(proxy, cluster):

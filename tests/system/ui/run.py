@@ -210,10 +210,10 @@ def test_overview(nodes, browser):
     soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
     shows(browser, "#facts", "64 of 64", "3 of 3")
     shows(browser, "#facts", "3 of 3\ncopies up in every slot", "never\nbacked up")
-    identity = nodes.node(2).ask("GET", "/v1/cluster").json["identity"]
-    nodes.node(2).ask("GET", f"/v1/admin/snapshot?saved={identity}", expect=204)
+    identity = nodes.node(2).ask("GET", "/v1/cluster").json["cluster_id"]
+    nodes.node(2).ask("POST", "/v1/admin/backup:confirm", {"cluster_id": identity}, expect=204)
     soon(browser, "a differential backup is not enough", HAS, "#facts", "backed up in full")
-    nodes.node(2).ask("GET", f"/v1/admin/snapshot?saved={identity}&full=true", expect=204)
+    nodes.node(2).ask("POST", "/v1/admin/backup:confirm", {"cluster_id": identity, "full": True}, expect=204)
     soon(browser, "the age of the backup", HAS, "#facts", "since the last backup")
     shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
     check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
@@ -315,14 +315,14 @@ def test_growth(nodes, browser):
         """
         const text = (id) => document.getElementById(id).innerText;
         if (!text("health").includes("healthy") || !text("facts").includes("192 of 192")) return null;
-        state.cluster.slots.degraded = 2;
+        state.cluster.degraded_slot_count = 2;
         for (const slot of state.slots.slice(0, 2)) {
           slot.degraded = true;
           slot.replicas = slot.replicas.slice(0, 1);
         }
         drawHealth(); drawOverview(); drawSlots();
         const shown = [...["health", "replicas", "facts"].map(text), document.querySelectorAll(".tile.warn").length];
-        state.cluster.slots.degraded = 0;
+        state.cluster.degraded_slot_count = 0;
         for (const slot of state.slots) slot.degraded = false;
         state.slots[5].replicas[1].state = "down";  // its node is up, or being drained
         drawOverview();
@@ -610,7 +610,7 @@ def test_missing_figures(nodes, browser):
     open_fast(nodes, browser, "overview")
     browser.run(
         """window.change = (path, body) => {
-          if (path === "/v1/slots") Object.assign(body.slots[0], { view: "local", channels: null });
+          if (path === "/v1/slots") Object.assign(body.slots[0], { view: "local", channel_count: null });
           if (path === "/v1/jobs") Object.assign(body, { jobs: [], unknown: "slot 0 has no leader" });
         }"""
     )

@@ -473,7 +473,9 @@ class Tenant:
             else:
                 erasure.marks += room.remove(room.written_by(user))
         # The others erase at once, also while a node is away.
-        self.until(lambda: self.app("count", user, **scope)["messages"] == kept, f"only {kept} messages of {user} stay")
+        self.until(
+            lambda: self.app("count", user, **scope)["message_count"] == kept, f"only {kept} messages of {user} stay"
+        )
 
         if block:
             refused = self.new_message(user)
@@ -561,7 +563,7 @@ class Tenant:
             self.until(are_listed, f"the jobs that {hold.name} has stopped are listed")
 
         # Messages can become due during the dry run, and a channel may exceed max_messages a little.
-        counted = self.ask_as_operator("hold", "lift", hold.name, "--dry-run")["messages"]
+        counted = self.ask_as_operator("hold", "lift", hold.name, "--dry-run")["message_count"]
         hold.room.is_held = False
         due = len(hold.room.messages) - len(hold.room.certain())
         surely_due = sum(0 < message.due < time.time() - LIMIT_S for message in hold.room.messages.values())

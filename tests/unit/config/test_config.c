@@ -170,16 +170,16 @@ START_TEST(test_value_from_file_of_environment)
     char *dir = unit_temp_dir();
     char path[600], variable[700];
     snprintf(path, sizeof(path), "%s/id", dir);
-    snprintf(variable, sizeof(variable), "LETHE_CLUSTER_ID_FILE=%s", path);
+    snprintf(variable, sizeof(variable), "LETHE_CLUSTER_NAME_FILE=%s", path);
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string("green\r\n"), 0600, NULL), OK);
     struct load load = load_with(NULL, WORDS(variable), NULL);
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_str_eq(load.config.cluster_id, "green");
     config_done(&load.config);
 
-    load = load_with(NULL, WORDS("LETHE_CLUSTER_ID_FILE=/nonexistent/x"), NULL);
+    load = load_with(NULL, WORDS("LETHE_CLUSTER_NAME_FILE=/nonexistent/x"), NULL);
     ck_assert_int_eq(load.err, ERR_NOT_FOUND);
-    ck_assert_ptr_nonnull(strstr(load.why.text, "LETHE_CLUSTER_ID_FILE"));
+    ck_assert_ptr_nonnull(strstr(load.why.text, "LETHE_CLUSTER_NAME_FILE"));
     config_done(&load.config);
     free(dir);
 }
@@ -189,7 +189,7 @@ START_TEST(test_printed_file_gives_the_same_values)
 {
     struct load one =
         load_with(NULL, NULL,
-                  WORDS("--cluster-members=1@localhost:1, 2@b:2", "--node-name=1", "--cluster-id=c\"1\\",
+                  WORDS("--cluster-members=1@localhost:1, 2@b:2", "--node-name=1", "--cluster-name=c\"1\\",
                         "--log-format=json", "--http-request-timeout=1500ms", "--storage-memory-bytes=50000000"));
     ck_assert_msg(one.err == OK, "%s", one.why.text);
     struct buf text = BUF_INIT;

@@ -6,7 +6,7 @@
 
 START_TEST(test_members)
 {
-    struct load load = load_with("node: {name: 2}\ncluster:\n  id: c\n  members:\n"
+    struct load load = load_with("node: {name: 2}\ncluster:\n  name: c\n  members:\n"
                                  "    - 3@c:11110\n    - 1@a:11110\n    - 2@[::1]:11110\n",
                                  NULL, NULL);
     ck_assert_msg(load.err == OK, "%s", load.why.text);
@@ -110,11 +110,11 @@ START_TEST(test_exposure_without_authentication)
     }
     expect_refusal(load_with(NULL, NULL,
                              WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1", "--node-name=1",
-                                   "--cluster-id", "c")),
+                                   "--cluster-name", "c")),
                    "'cluster.listen' is 0.0.0.0:1");
     struct load load = load_with(NULL, NULL,
                                  WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1",
-                                       "--node-name=1", "--cluster-id", "c", "--cluster-tls-key", "a",
+                                       "--node-name=1", "--cluster-name", "c", "--cluster-tls-key", "a",
                                        "--cluster-tls-authority", "b", "--cluster-tls-certificate", "c"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     config_done(&load.config);

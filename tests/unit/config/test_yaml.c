@@ -29,13 +29,13 @@ END_TEST
 
 START_TEST(test_lists)
 {
-    struct load load =
-        load_with("cluster:\n  id: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL, WORDS("--node-name=1"));
+    struct load load = load_with("cluster:\n  name: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL,
+                                 WORDS("--node-name=1"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_uint_eq(load.config.cluster_members.count, 2);
     ck_assert_str_eq(load.config.cluster_members.items[1], "2@b:2");
     config_done(&load.config);
-    load = load_with("cluster: {id: c, members: '1@localhost:1, 2@b:1,,3@c:1 '}", NULL, WORDS("--node-name=1"));
+    load = load_with("cluster: {name: c, members: '1@localhost:1, 2@b:1,,3@c:1 '}", NULL, WORDS("--node-name=1"));
     ck_assert_uint_eq(load.config.cluster_members.count, 3);
     ck_assert_str_eq(load.config.cluster_members.items[2], "3@c:1");
     config_done(&load.config);

@@ -8,9 +8,9 @@
 #include <string.h>
 
 #define PLACEMENT(done, settled)                                                                                       \
-    "{\"revision\":2,\"replica_count\":3,\"done\":" done ",\"slots\":{\"total\":4,\"settled\":" settled                \
-    "},\"nodes\":[{\"id\":4,\"state\":\"active\",\"zone\":\"z\",\"slots_before\":0,"                                   \
-    "\"slots_after\":3}],\"moves\":[{\"slot\":1,\"from\":[1,2,3],\"to\":[1,2,4]}]}"
+    "{\"revision\":2,\"replica_count\":3,\"done\":" done ",\"slot_count\":4,\"settled_slot_count\":" settled           \
+    ",\"nodes\":[{\"id\":4,\"state\":\"active\",\"zone\":\"z\",\"old_slot_count\":0,"                                  \
+    "\"new_slot_count\":3}],\"moves\":[{\"slot\":1,\"from_nodes\":[1,2,3],\"to_nodes\":[1,2,4]}]}"
 #define REFUSED {"", "{\"code\":\"conflict\",\"detail\":\"a change is under way\"}", 409}
 
 START_TEST(test_node_changes)
@@ -20,15 +20,14 @@ START_TEST(test_node_changes)
     } rows[] = {{{"node", "add", "4@h:11110", "--zone", "z"},
                  "POST /v1/admin/nodes HTTP",
                  "{\"name\":\"4\",\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
-                {{"node", "add", "4@[::1]:1", "--learner"},
+                {{"node", "add", "4@[::1]:1"},
                  "POST /v1/admin/nodes HTTP",
-                 "{\"name\":\"4\",\"address\":\"[::1]:1\",\"learner\":true,\"dry_run\":false}"},
+                 "{\"name\":\"4\",\"address\":\"[::1]:1\",\"dry_run\":false}"},
                 {{"node", "replace", "3", "4@h:11110"},
                  "POST /v1/admin/nodes HTTP",
                  "{\"name\":\"4\",\"address\":\"h:11110\",\"replaces\":3,\"dry_run\":false}"},
                 {{"node", "drain", "3"}, "POST /v1/admin/nodes/3:drain HTTP", "{\"dry_run\":false}"},
                 {{"node", "undrain", "3"}, "POST /v1/admin/nodes/3:undrain HTTP", "{\"dry_run\":false}"},
-                {{"node", "promote", "3"}, "POST /v1/admin/nodes/3:promote HTTP", "{\"dry_run\":false}"},
                 {{"node", "remove", "3"}, "DELETE /v1/admin/nodes/3 HTTP", ""}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         const char *words[10] = {NULL};

@@ -31,7 +31,7 @@ END_TEST
 
 START_TEST(keys_are_those_that_nodes_report)
 {
-    struct probe probe = {.rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
+    struct probe probe = {.rows = {{"GET /v1/cluster", "{\"cluster_id\":\"" CLUSTER "\",\"replica_count\":3,"
                                                        "\"nodes\":[{\"id\":1,\"name\":\"db1\","
                                                        "\"report\":{\"certificate_key\":\"" KEY "\"}},{\"id\":2}],"
                                                        "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};

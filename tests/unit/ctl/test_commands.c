@@ -195,11 +195,11 @@ START_TEST(test_delete_never_takes_newer_messages)
     static const char *const forms[][2] = {
         {"--all", "{\"keep\":0,"}, {"--keep=5", "{\"keep\":5,"}, {"--before=-1h", "{\"before\":\"-1h\","}};
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
-        probe =
-            (struct probe){.rows = {{"POST /v1/channels/2/a/deletes",
-                                     "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"deleted_count\":3}", .times = 1},
-                                    {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
-                                    {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted\":3}"}}};
+        probe = (struct probe){
+            .rows = {{"POST /v1/channels/2/a/deletes",
+                      "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"deleted_count\":3}", .times = 1},
+                     {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
+                     {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted_count\":3}"}}};
         ck_assert_int_eq(PROBE(&probe, "delete", "2/a", forms[i][0], "--yes"), CTL_OK);
         ck_assert(probe_sent(&probe, forms[i][1]));
 
@@ -225,7 +225,7 @@ START_TEST(test_import)
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     struct script script = {.reply = "{\"status\":201,\"message_seq\":1}\n"
                                      "{\"status\":200,\"message_seq\":2,\"duplicate\":true}\n"
-                                     "{\"done\":true,\"ok\":2,\"failed\":0}\n",
+                                     "{\"done\":true,\"ok_count\":2,\"failed_count\":0}\n",
                             .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/messages:batch HTTP/1.1"));
@@ -245,7 +245,7 @@ START_TEST(test_import)
     ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"message_seq\":7,\"timestamp\":5,\"payload\":1.10}\n"));
 
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"
-                                      "{\"status\":200,\"message_seq\":7,\"duplicate\":true,\"deleted\":true}\n",
+                                      "{\"status\":200,\"message_seq\":7,\"duplicate\":true,\"is_deleted\":true}\n",
                              .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"
@@ -272,8 +272,8 @@ START_TEST(test_export)
     ck_assert_ptr_nonnull(strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?start_seq=1&limit=1000 "));
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
     ck_assert_str_eq(buf_string(&got),
-                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"skipped\":{\"start_seq\":1,\"end_seq\":1}}\n"
-                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"deleted\":{\"start_seq\":2,\"end_seq\":3}}\n"
+                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"skipped_range\":{\"start_seq\":1,\"end_seq\":1}}\n"
+                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"deleted_range\":{\"start_seq\":2,\"end_seq\":3}}\n"
                      "{\"channel_type\":2,\"channel_id\":\"a/b\","
                      "\"message_seq\":4,\"payload\":\"x\"}\n");
     buf_done(&got);

@@ -7,20 +7,20 @@
 #define CLUSTER                                                                                                        \
     {                                                                                                                  \
         "GET /v1/cluster",                                                                                             \
-        "{\"cluster_id\":\"c\",\"version\":\"1\",\"nodes\":["                                                          \
-        "{\"id\":1,\"state\":\"up\",\"http_address\":\"%URL%\",\"slots\":2,\"leaders\":1},"                            \
-        "{\"id\":2,\"state\":\"down\",\"http_address\":\"127.0.0.1:1\",\"slots\":2}],"                                 \
-        "\"slots\":{\"total\":2,\"with_leader\":2,\"degraded\":1}}",                                                   \
+        "{\"cluster_name\":\"c\",\"version\":\"1\",\"nodes\":["                                                        \
+        "{\"id\":1,\"state\":\"up\",\"http_address\":\"%URL%\",\"slot_count\":2,\"leader_count\":1},"                  \
+        "{\"id\":2,\"state\":\"down\",\"http_address\":\"127.0.0.1:1\",\"slot_count\":2}],"                            \
+        "\"slot_count\":2,\"led_slot_count\":2,\"degraded_slot_count\":1}",                                            \
     }
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
                        "\"replicas\":[{\"node\":1,\"role\":\"leader\",\"state\":\"replicate\",\"match_"                \
                        "index\":90,\"applied_index\":90},{\"node\":2,\"role\":\"follower\",\"state\":"                 \
-                       "\"delta\",\"lag\":80,"                                                                         \
+                       "\"delta\",\"lag_count\":80,"                                                                   \
                        "\"match_index\":10,\"applied_index\":10,\"checked\":\"ok\",\"transfer\":{"                     \
                        "\"bytes\":512,\"total_bytes\":2048,\"eta_ms\":12000}},"                                        \
                        "{\"node\":3,\"role\":\"follower\",\"state\":\"down\",\"match_index\":null,"                    \
-                       "\"applied_index\":null,\"lag\":null}]},"                                                       \
+                       "\"applied_index\":null,\"lag_count\":null}]},"                                                 \
                        "{\"slot\":1,\"leader\":2,\"view\":\"local\",\"replicas\":[{\"node\":1}]}]}"}
 
 static bool has(const char *text, const char *part)
@@ -145,7 +145,7 @@ START_TEST(test_check)
                  "\"nodes\":[3]}]}",
                  CTL_REFUSED},
                 {"{\"id\":\"j-1\",\"state\":\"done\",\"items\":[]}", CTL_UNPROVEN},
-                {"{\"id\":\"j-1\",\"state\":\"done\",\"items_left_out\":1,\"items\":[{\"slot\":0,"
+                {"{\"id\":\"j-1\",\"state\":\"done\",\"left_out_count\":1,\"items\":[{\"slot\":0,"
                  "\"result\":\"ok\"}]}",
                  CTL_UNPROVEN},
                 {"{\"id\":\"j-1\",\"state\":\"failed\",\"error\":\"the disk\"}", CTL_REFUSED},
@@ -191,7 +191,7 @@ START_TEST(test_plain_words)
 {
     struct probe probe = {
         .rows = {{"GET /v1/jobs/d ",
-                  "{\"id\":\"d\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0,\"messages\":4,"
+                  "{\"id\":\"d\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0,\"message_count\":4,"
                   "\"items\":[{\"slot\":7,\"result\":\"running\",\"nodes\":[{\"node\":1,\"result\":\"applied\"},"
                   "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]}]}"},
                  {"GET /v1/jobs/c ",
@@ -227,7 +227,7 @@ START_TEST(test_log)
                                                 "\"first_index_after\":9,\"applied_index\":8,\"skipped_reason\":null}],"
                                                 "\"failed\":[]}"},
                  {"POST /v1/admin/delete-log:collect",
-                  "{\"items\":[{\"slot\":0,\"floor_before\":1,\"floor_after\":1,\"removed\":0,"
+                  "{\"items\":[{\"slot\":0,\"floor_before\":1,\"floor_after\":1,\"removed_count\":0,"
                   "\"held_by\":[2,3]},{\"slot\":1,\"floor_before\":4,\"floor_after\":4,"
                   "\"held_by\":[]}]}"},
                  {"POST /v1/admin/slots/3:full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};

@@ -7,14 +7,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define COUNTS "\"messages\":12,\"channels\":3,\"bytes\":4567"
+#define COUNTS "\"message_count\":12,\"channel_count\":3,\"bytes\":4567"
 #define JOB "delete-0123456789abcdef"
 #define BEGUN {"POST /v1/messages:delete ", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
 
 START_TEST(test_show_and_unblock)
 {
     struct probe probe = {.rows = {{"POST /v1/messages:count ", "{" COUNTS ",\"blocked\":true}"},
-                                   {"DELETE /v1/users/a%2Fb/block ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
+                                   {"DELETE /v1/blocks/a%2Fb ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "12 messages of a/b in 3 channels, 4.5 KiB; new messages are refused\n");
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b", "-o", "ndjson"), CTL_OK);
@@ -28,14 +28,14 @@ START_TEST(test_delete_waits_for_nodes)
 {
 #define RUNNING                                                                                                        \
     "{\"id\":\"" JOB "\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0.5,"                         \
-    "\"messages\":12,\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","              \
+    "\"message_count\":12,\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","         \
     "\"reason\":null},{\"node\":2,\"result\":\"pending\",\"reason\":null},"                                            \
     "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]},"                                                  \
     "{\"slot\":2,\"nodes\":[{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]}]}"
     struct probe probe = {
         .rows = {BEGUN,
                  {"GET /v1/jobs/" JOB " ", RUNNING, 200, 1},
-                 {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
+                 {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"message_count\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
     ck_assert_msg(probe_told(&probe, "delete messages " JOB
@@ -141,7 +141,7 @@ END_TEST
     "\n"
 #define WRITTEN(text) "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\"}\n"
 #define EXPORT "POST /v1/messages:export"
-#define TOTALS(count) "{\"done\":true,\"messages\":" count ",\"channels\":1}\n"
+#define TOTALS(count) "{\"done\":true,\"message_count\":" count ",\"channel_count\":1}\n"
 
 /* After a reply that ends early, in a line or between two, the export continues after the last complete line. */
 START_TEST(test_export_continues)

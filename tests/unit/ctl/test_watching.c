@@ -7,19 +7,20 @@
 #include <string.h>
 
 #define NODES(state)                                                                                                   \
-    "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"                             \
-    "\"leaders\":1,\"last_contact_ms\":7,\"version\":\"9.8\",\"report\":{\"ready\":true}}]"
+    "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slot_count\":1,"                        \
+    "\"leader_count\":1,\"last_contact_ms\":7,\"version\":\"9.8\",\"report\":{\"ready\":true}}]"
 #define COPIES                                                                                                         \
-    "\"copies\":{\"up\":1,\"wanted\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"                   \
+    "\"copies\":{\"up_count\":1,\"wanted_count\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"       \
     "\"last_full_backup\":{\"ended_at\":82800000,\"age_ms\":10860000},"
 #define CLUSTER(led, degraded)                                                                                         \
-    {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," COPIES NODES(                                       \
-                            "up") ",\"slots\":{\"total\":1,\"with_leader\":" led ",\"degraded\":" degraded "}}"}
+    {"GET /v1/cluster",                                                                                                \
+     "{\"cluster_name\":\"c\",\"version\":\"9\"," COPIES NODES("up") ",\"slot_count\":1,\"led_slot_count\":" led       \
+                                                                     ",\"degraded_slot_count\":" degraded "}"}
 #define READY {"GET /readyz", "ok"}
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
                        "\"log_count\":1234,\"log_bytes\":2048,\"delete_log_count\":5,"                                 \
-                       "\"channels\":3,\"replicas\":[{\"node\":1,\"match_index\":7,"                                   \
+                       "\"channel_count\":3,\"replicas\":[{\"node\":1,\"match_index\":7,"                              \
                        "\"state\":\"replicate\"}]}]}"}
 
 /* The leader of the slot knows more than the node that was asked. */
@@ -54,7 +55,7 @@ START_TEST(test_status)
     /* Only the leader of a slot knows how far its replicas are behind. */
     struct probe unknown = {.rows = {CLUSTER("0", "1"),
                                      {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
-                                                        "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
+                                                        "\"replicas\":[{\"node\":1,\"lag_count\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unknown, "   1  -     yes    up         1        1    -  9.8"));
     ck_assert(probe_said(&unknown, "   0     -  -     no leader    -  -"));
@@ -71,7 +72,7 @@ START_TEST(test_status)
     ck_assert(probe_said(&alarmed, "alarms    nospace 1-nospace, node 1: 2 % free\n"
                                    "jobs      check 1-2, 25 %\n"));
     static const char overdue[] = "{\"alarms\":[],\"overdue\":[{\"id\":\"1-purge\",\"work\":\"purge\",\"node\":1,"
-                                  "\"slot\":3,\"overdue_ms\":5000,\"blocked_by\":\"snapshot\"}]}";
+                                  "\"slot\":3,\"overdue_ms\":5000,\"blocked_by\":[\"snapshot\"]}]}";
     struct probe late = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", overdue}}};
     ck_assert_int_eq(PROBE(&late, "status"), CTL_OK);
     ck_assert(probe_said(&late, "overdue   purge, node 1, slot 3: 5"));

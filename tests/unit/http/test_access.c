@@ -100,7 +100,7 @@ START_TEST(every_route_checks_roles)
         char target[128];
         target_of(route, target, sizeof(target));
         bool is_open = (route->access & ACCESS_OPEN) != 0;
-        bool needs_two = strcmp(route->name, "snapshot") == 0;
+        bool needs_two = strcmp(route->name, "backup") == 0;
         /* Some bodies are large. */
         const char *method = strcmp(route->method, "GET") == 0 ? "HEAD" : route->method;
         int status = ask(method, target, NULL, NULL);
@@ -122,10 +122,11 @@ START_TEST(a_snapshot_needs_admin_and_read)
 {
     static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
     start(rows, ARRAY_LEN(rows));
-    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
-    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0&since=1", NULL), 403);
-    ck_assert_int_eq(ask_as("limited", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
-    ck_assert_int_eq(ask_as("both", "GET", "/v1/admin/snapshot?slot=0", NULL), 503); /* the fake node has no store */
+    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/backup?slot=0", NULL), 403);
+    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/backup?slot=0&since_index=1", NULL), 403);
+    ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/backup:confirm", "{\"cluster_id\":\"0\"}"), 403);
+    ck_assert_int_eq(ask_as("limited", "GET", "/v1/admin/backup?slot=0", NULL), 403);
+    ck_assert_int_eq(ask_as("both", "GET", "/v1/admin/backup?slot=0", NULL), 503); /* the fake node has no store */
     stop();
 }
 END_TEST

@@ -41,11 +41,11 @@ START_TEST(finds_paths)
                 {"/v1/channels/2/a/messages:nothing", NULL},
                 {"/v1/channels/2/a/messages/7", "/v1/channels/{channel_type}/{channel_id}/messages/{message_seq}"},
                 {"/v1/channels/2/a/messages/7/", NULL},
-                {"/v1/admin/nodes/3:promote", "/v1/admin/nodes/{node_id}:promote"},
+                {"/v1/admin/nodes/3:drain", "/v1/admin/nodes/{node_id}:drain"},
                 {"/v1/admin/nodes/3", "/v1/admin/nodes/{node_id}"},
                 {"/v1/jobs/4:cancel", "/v1/jobs/{job_id}:cancel"},
                 {"/v1/jobs/4", "/v1/jobs/{job_id}"},
-                {"/v1/users/a%2Fb/block", "/v1/users/{from_uid}/block"},
+                {"/v1/blocks/a%2Fb", "/v1/blocks/{from_uid}"},
                 {"/v1/users/ann", NULL},
                 {"/v1/users", NULL},
                 {"/V1/channels", NULL},
@@ -206,6 +206,11 @@ static void check_members(json_t *doc, const struct route *route, json_t *operat
 static void check_offers(const struct route *route, json_t *operation)
 {
     json_t *responses = json_object_get(operation, "responses");
+    if (json_object_get(responses, "204") != NULL) { /* only its errors have a body */
+        ck_assert_ptr_null(json_object_get(responses, "200"));
+        return;
+    }
+
     json_t *done = json_object_get(responses, "200");
     if (done == NULL) /* for routes that start a job */
         done = json_object_get(responses, "202");

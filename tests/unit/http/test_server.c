@@ -71,7 +71,7 @@ START_TEST(sends_reads_deletes)
     ck_assert_int_eq(ask("DELETE", MESSAGES "?start_seq=1&end_seq=1", NULL, NULL), 200);
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 410);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"client_msg_no\":\"1\"}"), 200);
-    ck_assert(client_has(&client, "\"deleted\":true"));
+    ck_assert(client_has(&client, "\"is_deleted\":true"));
     stop();
 }
 END_TEST
@@ -134,7 +134,7 @@ START_TEST(deletes_in_parts)
     ck_assert(client_has(&client, "\"start_seq\":1,\"end_seq\":7,"));
     ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":1,\"end_seq\":1},{\"start_seq\":3,\"end_seq\":3},{"
                                   "\"start_seq\":5,\"end_seq\":5},{\"start_seq\":7,\"end_seq\":7}],\"deleted_count\":2,"
-                                  "\"already_deleted\":2,"));
+                                  "\"already_deleted_count\":2,"));
     ck_assert(client_has(&client, "-14\",\"delete_ids\":[\""));
     stop();
 }
@@ -197,7 +197,7 @@ START_TEST(errors_have_their_status)
         enum err err;
         int status;
         bool retry;
-    } rows[] = {{ERR_NO_LEADER, 503, true},        {ERR_PROVEN_LOST, 503, true}, {ERR_DRAINING, 503, true},
+    } rows[] = {{ERR_NO_LEADER, 503, true},        {ERR_PROVEN_LOST, 503, true}, {ERR_STOPPING, 503, true},
                 {ERR_OUTCOME_UNKNOWN, 504, false}, {ERR_DISK_FULL, 507, false},  {ERR_CORRUPT, 500, false},
                 {ERR_UNREADY, 503, true},          {ERR_QUEUE_FULL, 503, true}};
     start();
@@ -231,18 +231,18 @@ START_TEST(slots_show_the_leaders_view)
     start();
     ck_assert_int_eq(ask("GET", "/v1/slots/3", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"view\":\"leader\""));
-    ck_assert(!client_has(&client, "\"lag\":77"));
+    ck_assert(!client_has(&client, "\"lag_count\":77"));
     fake_node_set_slot_leader(node, 2);
     ck_assert_int_eq(ask("GET", "/v1/slots/3", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"slot\":3,\"leader\":2,"));
     ck_assert(client_has(&client, "\"view\":\"leader\""));
     ck_assert(client_has(&client, "\"node\":7,"));
-    ck_assert(client_has(&client, "\"lag\":77"));
+    ck_assert(client_has(&client, "\"lag_count\":77"));
     ck_assert_int_eq(ask("GET", "/v1/slots/3/local", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"view\":\"local\""));
-    ck_assert(!client_has(&client, "\"lag\":77"));
+    ck_assert(!client_has(&client, "\"lag_count\":77"));
     ck_assert_int_eq(ask("GET", "/v1/slots", NULL, NULL), 200);
-    ck_assert(client_has(&client, "\"lag\":77"));
+    ck_assert(client_has(&client, "\"lag_count\":77"));
     ck_assert(client_has(&client, "\"slot\":15,"));
     ck_assert(!client_has(&client, "\"view\":\"local\""));
     fake_node_fail(node, NODE_CALL_SLOT, ERR_NO_LEADER, 0);
@@ -278,7 +278,7 @@ START_TEST(delete_status_waits_for_replicas)
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", NULL, NULL), 200);
-    ck_assert(client_has(&client, "\"replicas\":{\"applied\":[1],\"pending\":[2]}"));
+    ck_assert(client_has(&client, "\"applied_nodes\":[1],\"pending_nodes\":[2]"));
     char id[64] = "", target[128];
     ck_assert_int_eq(sscanf(client.body, "{\"delete_id\":\"%63[^\"]", id), 1);
     snprintf(target, sizeof(target), "/v1/deletes/%s?wait_for=applied&wait=200ms", id);
@@ -307,19 +307,19 @@ START_TEST(balances_leaders)
 {
     start();
     ck_assert_int_eq(post(BALANCE, "{\"dry_run\":true}"), 200);
-    ck_assert(client_has(&client, "\"moves\":[],\"before\":{\"1\":16},\"after\":{\"1\":16}"));
+    ck_assert(client_has(&client, "\"moves\":[],\"leaders_before\":{\"1\":16},\"leaders_after\":{\"1\":16}"));
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(BALANCE, "{\"dry_run\":true}"), 200);
     ck_assert(client_has(&client, "{\"dry_run\":true,\"moves\":[{\"slot\":0,\"from\":1,\"to\":2},"));
-    ck_assert(client_has(&client, "\"before\":{\"1\":16,\"2\":0},\"after\":{\"1\":8,\"2\":8}"));
+    ck_assert(client_has(&client, "\"leaders_before\":{\"1\":16,\"2\":0},\"leaders_after\":{\"1\":8,\"2\":8}"));
     ck_assert(!client_has(&client, "done"));
     ck_assert_int_eq(ask("POST", BALANCE, NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"slot\":14,\"from\":1,\"to\":2,\"done\":true}],"));
-    ck_assert(client_has(&client, "\"after\":{\"1\":8,\"2\":8}"));
+    ck_assert(client_has(&client, "\"leaders_after\":{\"1\":8,\"2\":8}"));
     fake_node_fail(node, NODE_CALL_TRANSFER, ERR_BUSY, 0);
     ck_assert_int_eq(post(BALANCE, "{}"), 200);
     ck_assert(client_has(&client, "\"done\":false,\"type\":\"urn:lethe:problem:busy\""));
-    ck_assert(client_has(&client, "\"after\":{\"1\":16,\"2\":0}"));
+    ck_assert(client_has(&client, "\"leaders_after\":{\"1\":16,\"2\":0}"));
     ck_assert_int_eq(post(BALANCE, "{\"dry_run\":1}"), 400);
     ck_assert_int_eq(post(BALANCE, "[]"), 400);
     stop();
@@ -367,7 +367,7 @@ START_TEST(admin_requests)
     ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3,\"through_index\":0}"), 400);
     ck_assert_int_eq(post("/v1/admin/delete-log:collect", "{\"slot\":2,\"force_floor\":true}"), 200);
     ck_assert_str_eq(client.body, "{\"items\":[{\"slot\":2,\"floor_before\":1,\"floor_after\":1,"
-                                  "\"removed\":1,\"held_by\":[]}],\"failed\":[]}\n");
+                                  "\"removed_count\":1,\"held_by\":[]}],\"failed\":[]}\n");
     ck_assert_int_eq(ask("POST", "/v1/admin/delete-log:collect", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"held_by\":[2]},{\"slot\":15,"));
     ck_assert_int_eq(post("/v1/admin/delete-log:collect", "{\"slot\":16}"), 400);
@@ -425,7 +425,7 @@ START_TEST(lists_jobs)
     ck_assert_int_eq(ask("POST", "/v1/jobs/1-7-1:cancel", NULL, NULL), 409);
     ck_assert_int_eq(ask("GET", "/v1/jobs/1-6-1", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs", NULL, NULL), 200);
-    ck_assert(client_has(&client, "\"items_count\":5}],\"more\":false,\"next_cursor\":null,"
+    ck_assert(client_has(&client, "\"item_count\":5}],\"more\":false,\"next_cursor\":null,"
                                   "\"unknown\":\"told to fail\",\"unreachable\":[]}"));
     stop();
 }
@@ -462,11 +462,11 @@ START_TEST(operations_on_nodes)
     ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
     ck_assert(client_has(&client, "Location: /v1/jobs/members-3\r\n"));
     ck_assert_str_eq(client.body,
-                     "{\"revision\":3,\"replica_count\":3,\"replicas_up\":3,\"done\":false,\"job\":\"members-3\","
-                     "\"feature_level\":4,\"slots\":{\"total\":4,"
-                     "\"settled\":2},\"nodes\":[{\"id\":7,\"name\":\"seven\",\"state\":\"draining\",\"learner\":false,"
-                     "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
-                     "\"slot\":2,\"from\":[7],\"to\":[8]}]}\n");
+                     "{\"revision\":3,\"replica_count\":3,\"up_replica_count\":3,\"done\":false,\"job\":\"members-3\","
+                     "\"feature_level\":4,\"slot_count\":4,"
+                     "\"settled_slot_count\":2,\"nodes\":[{\"id\":7,\"name\":\"seven\",\"state\":\"draining\","
+                     "\"zone\":\"rack-1\",\"old_slot_count\":4,\"new_slot_count\":3}],\"moves\":[{"
+                     "\"slot\":2,\"from_nodes\":[7],\"to_nodes\":[8]}]}\n");
     ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"dry_run\":true}"), 200);
     static const char *const bad[] = {"{\"address\":\"h:1\"}",
                                       "{\"name\":\"7\"}",
@@ -474,12 +474,11 @@ START_TEST(operations_on_nodes)
                                       "{\"name\":\"a.b\",\"address\":\"h:1\"}",
                                       "{\"name\":\"7\",\"address\":5}",
                                       "{\"name\":\"7\",\"address\":\"h:1\\n\"}",
-                                      "{\"name\":\"7\",\"address\":\"h:1\",\"learner\":1}",
-                                      "{\"name\":\"7\",\"address\":\"h:1\",\"learner\":true,\"replaces\":2}",
+                                      "{\"name\":\"7\",\"address\":\"h:1\",\"dry_run\":1}",
                                       "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":[]}"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(post("/v1/admin/nodes", bad[i]) == 400, "%s", bad[i]);
-    ck_assert_int_eq(post("/v1/admin/nodes/3:promote", ""), 202);
+    ck_assert_int_eq(post("/v1/admin/nodes/3:undrain", ""), 202);
     ck_assert_int_eq(post("/v1/admin/nodes/3:drain", "{\"dry_run\":true}"), 200);
     ck_assert_int_eq(post("/v1/admin/nodes/3:undrain", "{\"dry_run\":1}"), 400);
     ck_assert_int_eq(post("/v1/admin/nodes/0:undrain", ""), 404);
@@ -496,7 +495,7 @@ START_TEST(operations_on_nodes)
                                   "\"running\",\"node\":null,\"slot\":null,"
                                   "\"progress\":0.25,\"eta_ms\":"));
     ck_assert(client_has(&client, "\"cancellable\":true,\"created_at\":1000"));
-    ck_assert(client_has(&client, "\"member\":7,\"items_left_out\":0,\"items\":[]}"));
+    ck_assert(client_has(&client, "\"member\":7,\"left_out_count\":0,\"items\":[]}"));
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-4", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-3x", NULL, NULL), 404);
@@ -726,7 +725,7 @@ START_TEST(stops_after_open_calls)
     ck_assert_int_eq(thread_start(&stopper, "stopper", stop_http, NULL), OK);
     unit_wait_for(http_is_stopping(&http->shared));
     ck_assert_int_eq(client_ask(&other, "GET", MESSAGES, NULL, NULL), 503);
-    ck_assert(client_has(&other, "\"code\":\"draining\""));
+    ck_assert(client_has(&other, "\"code\":\"stopping\""));
     unit_clock_run();
     ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 201);
@@ -818,7 +817,7 @@ START_TEST(expected_last_seq_in_a_batch)
                      200);
     ck_assert(client_has(&client, "the last seq after this batch is "));
     ck_assert(client_has(&client, "\"last_seq\":"));
-    ck_assert(client_has(&client, "\"ok\":1,\"failed\":1"));
+    ck_assert(client_has(&client, "\"ok_count\":1,\"failed_count\":1"));
     stop();
 }
 END_TEST

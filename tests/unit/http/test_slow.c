@@ -613,7 +613,7 @@ START_TEST(slow_reads_of_the_server_do_not_end_an_export)
     fake_node_hold(node, false);
     ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 200);
-    ck_assert(client_has(&client, "{\"done\":true,\"messages\":0,\"channels\":0}"));
+    ck_assert(client_has(&client, "{\"done\":true,\"message_count\":0,\"channel_count\":0}"));
     unit_clock_run();
     client_close(&client);
     stop();

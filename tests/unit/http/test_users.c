@@ -11,7 +11,7 @@
 #include "sys/clock.h"
 
 #define JSON "Content-Type: application/json\r\n"
-#define ANN "/v1/users/ann%20%2F%C3%A9"
+#define ANN "/v1/blocks/ann%20%2F%C3%A9"
 #define UID "ann /\xc3\xa9"
 
 static struct node *node;
@@ -65,14 +65,14 @@ START_TEST(counts)
     static const struct {
         const char *members, *reply;
     } rows[] = {
-        {"", "\"messages\":15,\"channels\":5,\"bytes\":30,"},
-        {",\"channel_type\":3", "\"messages\":3,\"channels\":1,\"bytes\":6,"},
-        {",\"channel_type\":3,\"channel_prefix\":\"room1\"", "\"messages\":0,\"channels\":0,"},
-        {",\"channel_prefix\":\"room4\"", "\"messages\":5,\"channels\":1,"},
-        {",\"before\":\"-0s\"", "\"messages\":15,"},
+        {"", "\"message_count\":15,\"channel_count\":5,\"bytes\":30,"},
+        {",\"channel_type\":3", "\"message_count\":3,\"channel_count\":1,\"bytes\":6,"},
+        {",\"channel_type\":3,\"channel_prefix\":\"room1\"", "\"message_count\":0,\"channel_count\":0,"},
+        {",\"channel_prefix\":\"room4\"", "\"message_count\":5,\"channel_count\":1,"},
+        {",\"before\":\"-0s\"", "\"message_count\":15,"},
         /* These times are 0, which would select all messages. */
-        {",\"before\":\"1970-01-01T00:00:00Z\"", "\"messages\":0,"},
-        {",\"before\":0", "\"messages\":0,"},
+        {",\"before\":\"1970-01-01T00:00:00Z\"", "\"message_count\":0,"},
+        {",\"before\":0", "\"message_count\":0,"},
     };
     start();
     uint64_t sent_ms = clock_wall_ms();
@@ -105,8 +105,8 @@ START_TEST(refuses_bad_requests)
         ck_assert_msg(client_has(&client, rows[i].detail), "%s: %s", rows[i].members, client.body);
     }
     ck_assert_int_eq(ask_ann("export?cursor=x", ""), 400);
-    ck_assert_int_eq(ask("DELETE", "/v1/users/a%00/block"), 400);
-    ck_assert_int_eq(ask("DELETE", "/v1/users/%ff/block"), 400);
+    ck_assert_int_eq(ask("DELETE", "/v1/blocks/a%00"), 400);
+    ck_assert_int_eq(ask("DELETE", "/v1/blocks/%ff"), 400);
     ck_assert_uint_eq(fake_node_commands(node), before);
     stop();
 }
@@ -134,11 +134,11 @@ START_TEST(begins_a_job_in_all_slots)
     ck_assert(client_has(&client, "\"kind\":\"delete_messages\",\"state\":\"running\",\"node\":null,"));
     ck_assert(client_has(&client, "\"from_uid\":\"" UID "\","));
     ck_assert(client_has(&client, "\"channel_prefix\":\"r\",\"operator\":\"\",\"reason\":\"gdpr\","));
-    ck_assert(client_has(&client, "\"progress\":0.0,") && client_has(&client, "\"items_count\":16,"));
-    ck_assert(client_has(&client, "\"items_left_out\":0,\"items\":[{\"slot\":0,"));
+    ck_assert(client_has(&client, "\"progress\":0.0,") && client_has(&client, "\"item_count\":16,"));
+    ck_assert(client_has(&client, "\"left_out_count\":0,\"items\":[{\"slot\":0,"));
     ck_assert_int_eq(ask_ann("count", ""), 200);
     ck_assert(client_has(&client, "\"blocked\":true"));
-    ck_assert_int_eq(ask("DELETE", ANN "/block"), 200);
+    ck_assert_int_eq(ask("DELETE", ANN), 200);
     ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"blocked\":false}\n");
     ck_assert_int_eq(ask_ann("count", ""), 200);
     ck_assert(client_has(&client, "\"blocked\":false"));
@@ -247,7 +247,7 @@ START_TEST(slots_without_a_leader)
     fake_node_fail_slot(node, 7, ERR_NO_LEADER);
     ck_assert_int_eq(ask_ann("delete", ""), 504);
     ck_assert(client_has(&client, "done in 15 of 16 slots, but not in slot 7: repeat"));
-    ck_assert_int_eq(ask("DELETE", ANN "/block"), 504);
+    ck_assert_int_eq(ask("DELETE", ANN), 504);
     /* The job of the failed request is in the list. It may also run in the slot that cannot be read. */
     ck_assert_int_eq(ask("GET", "/v1/jobs"), 200);
     ck_assert(client_has(&client, "\"unknown\":\"told to fail\""));
@@ -273,7 +273,7 @@ START_TEST(exports_can_be_resumed)
         snprintf(target, sizeof(target), "export%s%s", left == 15 ? "" : "?cursor=", cursor);
         ck_assert_int_eq(ask_ann(target, ""), 200);
         ck_assert_int_eq(count_of("{\"message_seq\":"), left);
-        ck_assert(client_has(&client, "\n{\"done\":true,\"messages\":15,\"channels\":5}\n"));
+        ck_assert(client_has(&client, "\n{\"done\":true,\"message_count\":15,\"channel_count\":5}\n"));
         const char *first = strstr(client.body, "\"cursor\":\"");
         if (left > 0)
             snprintf(cursor, sizeof(cursor), "%.*s", (int)strcspn(first + 10, "\""), first + 10);

@@ -86,7 +86,7 @@ START_TEST(test_items)
     struct bytes text =
         bytes_of_string("{\"results\":[{\"status\":201,\"message_seq\":42,\"x\":{\"status\":9,\"message_seq\":9}},"
                         "{\"status\":422,\"detail\":\"a } and a \\\" and \\\\\"},"
-                        "{\"message_seq\":43,\"duplicate\":true,\"status\":200}],\"ok\":2,\"failed\":1}");
+                        "{\"message_seq\":43,\"duplicate\":true,\"status\":200}],\"ok_count\":2,\"failed_count\":1}");
     size_t at = reply_items_start(text);
     struct reply_item item;
     ck_assert(reply_next_item(text, &at, &item));
@@ -105,7 +105,7 @@ END_TEST
 START_TEST(test_lines)
 {
     struct bytes text = bytes_of_string("{\"status\":201,\"message_seq\":1}\n"
-                                        "{\"done\":true,\"ok\":1,\"failed\":0}\n");
+                                        "{\"done\":true,\"ok_count\":1,\"failed_count\":0}\n");
     size_t at = reply_items_start(text);
     struct reply_item item;
     ck_assert_uint_eq(at, 0);

@@ -665,7 +665,7 @@ START_TEST(start_reports_invalid_options)
     ck_assert_int_eq(net_loop_new(NULL, NULL, &rig.options.loop, &why), OK);
     rig.options.cluster_id = "";
     ck_assert_int_eq(net_start(&rig.options, &net, &why), ERR_BAD_PARAMETER);
-    ck_assert_ptr_nonnull(strstr(why.text, "cluster.id"));
+    ck_assert_ptr_nonnull(strstr(why.text, "cluster.name"));
     rig.options.cluster_id = "x";
     rig.options.listen = "nonsense";
     ck_assert_int_eq(net_start(&rig.options, &net, &why), ERR_BAD_PARAMETER);

@@ -447,8 +447,8 @@ START_TEST(a_draining_node_refuses_commands)
     struct world *world = test_world(1, NULL);
     node_drain(world_node(world, 1));
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 1000), ERR_DRAINING);
-    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 1000), ERR_DRAINING);
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 1000), ERR_STOPPING);
+    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 1000), ERR_STOPPING);
     world_stop(world, 1);
     world_free(world);
 }

@@ -274,7 +274,7 @@ static void flood_run(void *arg)
         struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", NULL)};
         enum err err = call_sync(caller, &call);
         msg_result_free(call.result);
-        if (err == ERR_DRAINING)
+        if (err == ERR_STOPPING)
             return;
         assert(err == OK || err == ERR_OUTCOME_UNKNOWN);
         caller->answered += err == OK;

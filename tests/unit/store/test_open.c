@@ -224,7 +224,7 @@ START_TEST(a_store_of_another_node_or_cluster_is_refused)
     fixture_close(&f);
     struct store_options own = f.options;
     f.options.cluster_id = "other";
-    assert_refused(&f, ERR_WRONG_IDENTITY, "cluster 'test', but 'cluster.id' is 'other'");
+    assert_refused(&f, ERR_WRONG_IDENTITY, "cluster 'test', but 'cluster.name' is 'other'");
     f.options = own;
     f.options.slot_count = 128;
     assert_refused(&f, ERR_WRONG_IDENTITY, "64 slots, but 'cluster.slot_count' is 128");

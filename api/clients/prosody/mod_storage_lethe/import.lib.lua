@@ -135,7 +135,7 @@ function Import:count_results(channel, messages, results)
             again[#again + 1] = messages[at]
         elseif result.code == "seq_skipped" then
             counts.forgotten = counts.forgotten + 1
-        elseif result.duplicate or result.deleted or result.code == "user_blocked" then
+        elseif result.duplicate or result.is_deleted or result.code == "user_blocked" then
             counts.known = counts.known + 1
         elseif result.status == 201 then
             counts.stored = counts.stored + 1

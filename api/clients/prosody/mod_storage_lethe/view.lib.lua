@@ -243,7 +243,7 @@ function View:count()
         if synced and synced.status ~= 200 then
             self.cluster.fail(tostring(synced.code), tostring(synced.detail), synced.status)
         end
-        count = synced and synced.unread or count
+        count = synced and synced.unread_count or count
     end
 
     for _, change in pairs(self.changes) do

@@ -475,7 +475,7 @@ class AsyncClient:
         A condition that is None is refused, so that a missing value cannot select more than was meant.
         """
         selector = selector_of(from_uid, channel, prefix, before, all)
-        request = Request("POST", "/v1/messages:count", selector, expect="messages", silence=SCAN_TIME)
+        request = Request("POST", "/v1/messages:count", selector, expect="message_count", silence=SCAN_TIME)
         counts: Counts = await self._net.read(request)
         return counts
 
@@ -564,7 +564,7 @@ class AsyncClient:
         return self._stream(Pages(self._net, "/v1/blocks", "blocks", itemgetter("from_uid"), limit))
 
     async def unblock(self, from_uid: str) -> None:
-        path = f"/v1/users/{segment('from_uid', from_uid)}/block"
+        path = f"/v1/blocks/{segment('from_uid', from_uid)}"
         await self._net.write(Request("DELETE", path, expect="blocked"), Write(is_partial=True))
 
     # Retention

@@ -21,7 +21,7 @@ MAX_CATCH_UP = 1000  # a scrolled copy that has missed more messages starts agai
 def empty(read_seq: int = 0, newest: int | None = 0) -> Copy:
     return {
         "messages": [],
-        "unread": 0,
+        "unread_count": 0,
         "unread_is_lower_bound": False,
         "read_seq": read_seq,
         "has_older": True,
@@ -44,7 +44,7 @@ def is_expired(message: CopiedMessage) -> bool:
 def summary(copy: Copy) -> object:
     """Differs between two copies that look different to a reader."""
     versions = [(one["message_id"], one["version"], is_expired(one)) for one in copy["messages"]]
-    return copy["unread"], copy["unread_is_lower_bound"], versions
+    return copy["unread_count"], copy["unread_is_lower_bound"], versions
 
 
 def copied(item: Json) -> CopiedMessage:
@@ -100,7 +100,7 @@ def with_read_seq(copy: Copy, seq: int) -> Copy:
     """Counts the unread messages in the copy. If it may lack some of them, the server has to count."""
     unread = sum(one["message_seq"] > seq for one in copy["messages"])
     may_lack = copy["has_older"] and seq + 1 < copy["first_seq"]
-    return altered(copy, read_seq=seq, unread=unread, unread_is_lower_bound=may_lack, needs_count=may_lack)
+    return altered(copy, read_seq=seq, unread_count=unread, unread_is_lower_bound=may_lack, needs_count=may_lack)
 
 
 def with_count(copy: Copy, change: Json, read_seq: int) -> Copy:
@@ -108,7 +108,7 @@ def with_count(copy: Copy, change: Json, read_seq: int) -> Copy:
     if copy["read_seq"] != read_seq:
         return with_read_seq(copy, copy["read_seq"])
     is_lower_bound = change.get("unread_is_lower_bound", False)
-    return altered(copy, unread=change["unread"], unread_is_lower_bound=is_lower_bound, needs_count=False)
+    return altered(copy, unread_count=change["unread_count"], unread_is_lower_bound=is_lower_bound, needs_count=False)
 
 
 def with_change(copy: Copy, change: Json) -> Copy:

@@ -42,14 +42,14 @@ class Conflict(LetheError):
 class AlreadyDeleted(Conflict):
     """The `client_msg_no` of a send belongs to a message that was deleted. It was not stored again.
 
-    `problem["results"]` has a Sent for each message of the call. Those of a batch without `deleted` are stored.
+    `problem["results"]` has a Sent for each message of the call. Those of a batch without `is_deleted` are stored.
     """
 
 
 class Held(LetheError):
     """A legal hold forbids the delete or the edit (423).
 
-    A job has then deleted all that is not held, and `problem["held_messages"]` counts what it has left.
+    A job has then deleted all that is not held, and `problem["held_message_count"]` counts what it has left.
     """
 
 

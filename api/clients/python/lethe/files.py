@@ -145,8 +145,8 @@ def sweep_files(
     saved = parse_ledger(store.get(ledger_name), ledger_name) if keeps_ledger else None
     if saved is not None:
         advice = f"After a restore, remove {ledger_name} from the store when the old backups are gone"
-        detail = f"the store belongs to the cluster {saved['cluster']}, not to {cluster['identity']}. {advice}"
-        require(saved["cluster"] == cluster["identity"], detail, "wrong_cluster")
+        detail = f"the store belongs to the cluster {saved['cluster']}, not to {cluster['cluster_id']}. {advice}"
+        require(saved["cluster"] == cluster["cluster_id"], detail, "wrong_cluster")
 
     objects = [
         (name, channel, stored_at)
@@ -158,7 +158,7 @@ def sweep_files(
 
     search = Search(client, {id_of(name) for name, _, _ in objects})
     search.run(prefix)
-    is_same = cluster_of(client, prefix)["identity"] == cluster["identity"]
+    is_same = cluster_of(client, prefix)["cluster_id"] == cluster["cluster_id"]
     require(is_same, "the cluster was replaced during the sweep", "wrong_cluster")
 
     # Only a message that names an object shows that a store belongs to a cluster. Who gives no grace period need only
@@ -215,10 +215,10 @@ def id_of(name: str) -> str:
 
 def cluster_of(client: Client, prefix: str | None) -> Json:
     cluster = client.request("GET", "/v1/cluster")
-    if cluster["identity"] is None:
+    if cluster["cluster_id"] is None:
         list(client.channels(prefix, limit=1))  # the node has not joined yet, and a read takes the client to another
         cluster = client.request("GET", "/v1/cluster")
-    if cluster["identity"] is None:
+    if cluster["cluster_id"] is None:
         raise Unavailable(problem_of("no_leader", "the node has not joined a cluster"))
     return cluster
 
@@ -263,7 +263,7 @@ def next_ledger(saved: Ledger | None, cluster: Json) -> Ledger:
         days += max(-most, min(most, today - saved["date"]))
 
     date = today if is_counting else None
-    return {"cluster": cluster["identity"], "has_backups": has_backups, "date": date, "days": days, "orphans": {}}
+    return {"cluster": cluster["cluster_id"], "has_backups": has_backups, "date": date, "days": days, "orphans": {}}
 
 
 class Search:

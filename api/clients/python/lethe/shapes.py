@@ -57,7 +57,7 @@ class Sent(TypedDict):
     client_msg_no: str
     timestamp: int
     duplicate: bool  # an earlier attempt has stored the message
-    deleted: NotRequired[bool]  # only in the results of an error: the message was deleted since
+    is_deleted: NotRequired[bool]  # only in the results of an error: the message was deleted since
 
 
 class Edited(TypedDict):
@@ -72,7 +72,7 @@ class Deleted(TypedDict):
     ranges: list[SeqRange]
     last_seq: int  # the last seq that the channel has had; 0 if it has had none, or is forgotten
     deleted_count: int
-    already_deleted: int  # includes the messages of an attempt whose reply was lost
+    already_deleted_count: int  # includes the messages of an attempt whose reply was lost
     purged_everywhere: bool | None  # False: the purge is pending, also with `erase`. None if delete_id is None
     dry_run: bool
 
@@ -127,8 +127,8 @@ class Channel(TypedDict):
 
 
 class Counts(TypedDict):
-    messages: int
-    channels: int
+    message_count: int
+    channel_count: int
     bytes: int
 
 
@@ -146,8 +146,8 @@ class Job(TypedDict):
     kind: str
     state: Literal["queued", "running", "done", "failed", "cancelled", "held"]
     progress: float  # 0 to 1
-    messages: NotRequired[int]  # deleted so far
-    held_messages: NotRequired[int]
+    message_count: NotRequired[int]  # deleted so far
+    held_message_count: NotRequired[int]
     purged_everywhere: NotRequired[bool]
     confirmed_everywhere: NotRequired[bool | None]
     detail: NotRequired[str]
@@ -157,7 +157,7 @@ class Retention(TypedDict):
     max_age: str | None  # a duration, such as "30d"
     max_messages: int | None
     max_bytes: int | None
-    messages: NotRequired[int]  # what a dry run would delete
+    message_count: NotRequired[int]  # what a dry run would delete
 
 
 class Rule(Retention):
@@ -209,7 +209,7 @@ class Copy(TypedDict):
     """All messages of a channel from `first_seq` to `position`. A copy is plain JSON."""
 
     messages: list[CopiedMessage]  # oldest first. Show messages_of, which hides those that have expired
-    unread: int  # the number of messages after read_seq, including those that the copy lacks
+    unread_count: int  # the number of messages after read_seq, including those that the copy lacks
     unread_is_lower_bound: bool  # show "at least"
     read_seq: int
     has_older: bool  # load_older may find more
@@ -218,7 +218,7 @@ class Copy(TypedDict):
     first_seq: int
     newest: int | None  # how many messages it keeps; None: all; 0: the next sync decides
     is_scrolled: bool  # load_older has added messages, so new ones displace none
-    needs_count: bool  # the next sync must ask for `unread`
+    needs_count: bool  # the next sync must ask for `unread_count`
 
 
 class MappingCache(Protocol):

@@ -57,7 +57,7 @@ def check_stored(results: list[Json]) -> None:
     if failed := [one for one in results if one.get("status", 200) >= 300]:
         detail = f"{len(failed)} of {len(results)} messages were not stored, the first because: {failed[0]['detail']}"
         raise Incomplete(problem_of(failed[0]["code"], detail, failed[0]["status"]) | {"results": results})
-    if any(one.get("deleted") for one in results):
+    if any(one.get("is_deleted") for one in results):
         detail = "'client_msg_no' belongs to a message that was deleted, so the message was not stored again"
         raise AlreadyDeleted(problem_of("already_deleted", detail) | {"results": results})
 
@@ -175,9 +175,9 @@ async def certificate(net: Transport, path: str, wait: float, job_id: str | None
 def check_job(job: Json) -> None:
     """Raises an error if the job will never have a certificate."""
     if job["state"] == "held":
-        count = job["held_messages"]
+        count = job["held_message_count"]
         detail = f"a legal hold keeps {count} messages, and the others are deleted: erase again when it is lifted"
-        raise Held(problem_of("held", detail, 423) | {"job_id": job["id"], "held_messages": count}) from None
+        raise Held(problem_of("held", detail, 423) | {"job_id": job["id"], "held_message_count": count}) from None
     if job["state"] in ("failed", "cancelled"):
         detail = f"the job has ended in the state '{job['state']}', so messages may remain: erase again"
         raise Incomplete(problem_of(job["state"], detail) | {"job_id": job["id"]}) from None

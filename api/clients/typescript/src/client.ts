@@ -360,7 +360,7 @@ export class Client {
       method: "POST",
       path: "/v1/messages:count",
       body: selectorMembers(users, selector),
-      expect: "messages",
+      expect: "message_count",
       silence: SCAN_TIME,
       signal: selector.signal,
     });
@@ -423,7 +423,7 @@ export class Client {
 
   async unblock(fromUid: string, options: CallOptions = {}): Promise<void> {
     only(options, []);
-    const path = `/v1/users/${segment("fromUid", fromUid)}/block`;
+    const path = `/v1/blocks/${segment("fromUid", fromUid)}`;
     await this.net().write({ method: "DELETE", path, expect: "blocked", signal: options.signal }, { isPartial: true });
   }
 

@@ -15,7 +15,7 @@ const MAX_CATCH_UP = 1000;
 export function empty(readSeq = 0, newest: number | null = 0): Copy {
   return {
     messages: [],
-    unread: 0,
+    unread_count: 0,
     unread_is_lower_bound: false,
     read_seq: readSeq,
     has_older: true,
@@ -34,7 +34,7 @@ function isExpired(message: CopiedMessage): boolean {
 /** Differs between two copies that look different to a reader. */
 export function summary(copy: Copy): string {
   const versions = copy.messages.map((one) => `${one.message_id}.${one.version}.${isExpired(one)}`);
-  return [copy.unread, copy.unread_is_lower_bound, ...versions].join(" ");
+  return [copy.unread_count, copy.unread_is_lower_bound, ...versions].join(" ");
 }
 
 /** Turns a message of a reply into plain JSON. */
@@ -80,13 +80,14 @@ export function withNewest(copy: Copy, newest: number | null): Copy {
 function withReadSeq(copy: Copy, seq: number): Copy {
   const unread = copy.messages.filter((one) => one.message_seq > seq).length;
   const mayLack = copy.has_older && seq + 1 < copy.first_seq;
-  return { ...copy, read_seq: seq, unread, unread_is_lower_bound: mayLack, needs_count: mayLack };
+  return { ...copy, read_seq: seq, unread_count: unread, unread_is_lower_bound: mayLack, needs_count: mayLack };
 }
 
 /** Takes the unread count of a reply. readSeq: that of the request. */
 export function withCount(copy: Copy, change: Json, readSeq: number): Copy {
   if (copy.read_seq !== readSeq) return withReadSeq(copy, copy.read_seq);
-  return { ...copy, unread: change.unread, unread_is_lower_bound: !!change.unread_is_lower_bound, needs_count: false };
+  const isLowerBound = !!change.unread_is_lower_bound;
+  return { ...copy, unread_count: change.unread_count, unread_is_lower_bound: isLowerBound, needs_count: false };
 }
 
 /** Applies one channel of the reply to a sync from the position of the copy. */

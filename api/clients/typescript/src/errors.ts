@@ -45,7 +45,7 @@ export class Conflict extends LetheError {
 /**
  * The `clientMsgNo` of a send belongs to a message that was deleted. It was not stored again.
  *
- * `problem.results` has a Sent for each message of the call. Those of a batch without `deleted` are stored.
+ * `problem.results` has a Sent for each message of the call. Those of a batch without `is_deleted` are stored.
  */
 export class AlreadyDeleted extends Conflict {
   override name = "AlreadyDeleted";
@@ -54,7 +54,7 @@ export class AlreadyDeleted extends Conflict {
 /**
  * A legal hold forbids the delete or the edit (423).
  *
- * A job has then deleted all that is not held, and `problem.held_messages` counts what it has left.
+ * A job has then deleted all that is not held, and `problem.held_message_count` counts what it has left.
  */
 export class Held extends LetheError {
   override name = "Held";

@@ -188,8 +188,8 @@ export async function sweepFiles(client: Client, store: ObjectStore, options: Sw
   const saved = keepsLedger ? parseLedger(await store.get(ledgerName), ledgerName) : null;
   if (saved) {
     const advice = `After a restore, remove ${ledgerName} from the store when the old backups are gone`;
-    const detail = `the store belongs to the cluster ${saved.cluster}, not to ${cluster.identity}. ${advice}`;
-    demand(saved.cluster === cluster.identity, detail, "wrong_cluster");
+    const detail = `the store belongs to the cluster ${saved.cluster}, not to ${cluster.cluster_id}. ${advice}`;
+    demand(saved.cluster === cluster.cluster_id, detail, "wrong_cluster");
   }
 
   const objects = [];
@@ -202,7 +202,7 @@ export async function sweepFiles(client: Client, store: ObjectStore, options: Sw
 
   const search = new Search(client, new Set(objects.map(({ name }) => idOf(name))), signal);
   await search.run(prefix);
-  const isSame = (await clusterOf(client, options)).identity === cluster.identity;
+  const isSame = (await clusterOf(client, options)).cluster_id === cluster.cluster_id;
   demand(isSame, "the cluster was replaced during the sweep", "wrong_cluster");
 
   // Only a message that names an object shows that a store belongs to a cluster. Who gives no grace period need only
@@ -262,12 +262,12 @@ function idOf(name: string): string {
 
 async function clusterOf(client: Client, { prefix, signal }: SweepOptions): Promise<Json> {
   let cluster: Json = await client.request("GET", "/v1/cluster", { signal });
-  if (cluster.identity === null) {
+  if (cluster.cluster_id === null) {
     // The node has not joined yet, and a read takes the client to another.
     await client.channels(prefix, { limit: 1, signal }).next();
     cluster = await client.request("GET", "/v1/cluster", { signal });
   }
-  if (cluster.identity === null) throw new Unavailable(problemOf("no_leader", "the node has not joined a cluster"));
+  if (cluster.cluster_id === null) throw new Unavailable(problemOf("no_leader", "the node has not joined a cluster"));
   return cluster;
 }
 
@@ -306,7 +306,7 @@ function nextLedger(saved: Ledger | null, cluster: Json): Ledger {
   const most = backup ? MAX_BACKUP_GAP : 1;
   if (isCounting && saved && saved.date !== null) days += Math.max(-most, Math.min(most, today - saved.date));
 
-  return { cluster: cluster.identity, has_backups: hasBackups, date: isCounting ? today : null, days, orphans: {} };
+  return { cluster: cluster.cluster_id, has_backups: hasBackups, date: isCounting ? today : null, days, orphans: {} };
 }
 
 /** Returns the text for the failure of one channel. Throws if the sweep cannot go on with the next one. */

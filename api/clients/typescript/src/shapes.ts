@@ -58,7 +58,7 @@ export interface Sent {
   /** An earlier attempt has stored the message. */
   duplicate: boolean;
   /** Only in the results of an error: the message was deleted since. */
-  deleted?: boolean;
+  is_deleted?: boolean;
 }
 
 export interface Edited {
@@ -78,7 +78,7 @@ export interface Deleted {
   last_seq: number;
   deleted_count: number;
   /** Includes the messages of an attempt whose reply was lost. */
-  already_deleted: number;
+  already_deleted_count: number;
   /** false: the purge is pending, also with `erase`. null if `delete_id` is null. */
   purged_everywhere: boolean | null;
   dry_run: boolean;
@@ -127,8 +127,8 @@ export interface Channel {
 }
 
 export interface Counts {
-  messages: number;
-  channels: number;
+  message_count: number;
+  channel_count: number;
   bytes: number;
 }
 
@@ -150,8 +150,8 @@ export interface Job {
   /** 0 to 1. */
   progress: number;
   /** Deleted so far. */
-  messages?: number;
-  held_messages?: number;
+  message_count?: number;
+  held_message_count?: number;
   purged_everywhere?: boolean;
   confirmed_everywhere?: boolean | null;
   detail?: string;
@@ -163,7 +163,7 @@ export interface Retention {
   max_messages: number | null;
   max_bytes: number | null;
   /** What a dry run would delete. */
-  messages?: number;
+  message_count?: number;
 }
 
 export interface Rule extends Retention {
@@ -201,7 +201,7 @@ export interface Copy {
   /** Oldest first. Show messagesOf, which hides those that have expired. */
   messages: CopiedMessage[];
   /** The number of messages after `read_seq`, including those that the copy lacks. */
-  unread: number;
+  unread_count: number;
   /** Show "at least". */
   unread_is_lower_bound: boolean;
   read_seq: number;
@@ -216,7 +216,7 @@ export interface Copy {
   newest: number | null;
   /** loadOlder has added messages, so new ones displace none. */
   is_scrolled: boolean;
-  /** The next sync must ask for `unread`. */
+  /** The next sync must ask for `unread_count`. */
   needs_count: boolean;
 }
 

@@ -86,7 +86,7 @@ export function checkStored(results: Json[]): void {
     const detail = `${failed.length} of ${results.length} messages were not stored, the first because: ${cause}`;
     throw new Incomplete({ ...problemOf(code, detail, status), results });
   }
-  if (results.some((one) => one.deleted)) {
+  if (results.some((one) => one.is_deleted)) {
     const detail = "'clientMsgNo' belongs to a message that was deleted, so the message was not stored again";
     throw new AlreadyDeleted({ ...problemOf("already_deleted", detail), results });
   }
@@ -228,9 +228,9 @@ async function checkJob(net: Transport, path: string, signal?: AbortSignal): Pro
     throw error;
   }
   if (job.state === "held") {
-    const count = job.held_messages;
+    const count = job.held_message_count;
     const detail = `a legal hold keeps ${count} messages, and the others are deleted: erase again when it is lifted`;
-    throw new Held({ ...problemOf("held", detail, 423), job_id: job.id, held_messages: count });
+    throw new Held({ ...problemOf("held", detail, 423), job_id: job.id, held_message_count: count });
   }
   if (job.state === "failed" || job.state === "cancelled") {
     const detail = `the job has ended in the state '${job.state}', so messages may remain: erase again`;

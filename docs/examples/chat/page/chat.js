@@ -82,7 +82,7 @@ export class Chat {
   }
 
   unread(room) {
-    return this.#saved.get(messageChannel(room))?.unread ?? 0;
+    return this.#saved.get(messageChannel(room))?.unread_count ?? 0;
   }
 
   hasOlder(room) {
