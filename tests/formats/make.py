@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 from tests.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
 from tests.lib.history import slot_of
 
+from . import promises
 from .run import read_all, samples
 from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, numbers_of, read, restore, with_clock
 
@@ -75,7 +76,7 @@ class Story:
         self.channels += [] if name in self.channels else [name]
         batch = [{"payload": one} if isinstance(one, str) else one for one in messages]
         reply = self.ask("POST", path + "/messages:batch?atomic=false", {"messages": batch})
-        equal(reply["failed"], 0, reply)
+        equal(reply["failed_count"], 0, reply)
         return path
 
     def job(self, path, body):
@@ -101,8 +102,8 @@ class Story:
         seq = self.first(self.fill(f"{tag}-imported", {"payload": "oldest", "timestamp": 1600000000000}))
         self.fill(
             f"{tag}-imported",
-            {"skipped": {"start_seq": seq + 1, "end_seq": seq + 300}},
-            {"deleted": {"start_seq": seq + 301, "end_seq": seq + 304}, "timestamp": 1601000000000},
+            {"skipped_range": {"start_seq": seq + 1, "end_seq": seq + 300}},
+            {"deleted_range": {"start_seq": seq + 301, "end_seq": seq + 304}, "timestamp": 1601000000000},
             {
                 "payload": "old",
                 "message_seq": seq + 305,
@@ -401,6 +402,7 @@ def make(folder, out):
     sample["kinds"] = kinds_in(folder, names)
     with open(os.path.join(out, "sample.json"), "w", encoding="utf-8") as file:  # one line for each question
         file.write(json.dumps(sample).replace('{"question"', '\n{"question"').replace('"kinds"', '\n"kinds"') + "\n")
+    promises.write(out)
     for name in os.listdir(out):
         os.chmod(os.path.join(out, name), 0o644)
 

@@ -14,7 +14,9 @@ import time
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
 
+from .promises import broken_promises, current_names, served_contract
 from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, restore, with_clock
+from .test_promises import comparison_allows_additions, comparison_finds_breaks
 
 # Rows that only a fault or an unfinished install leaves.
 WITHOUT_SAMPLE = {
@@ -26,6 +28,8 @@ WITHOUT_SAMPLE = {
     "STORE_SLOT_REPLACED",
     "STORE_SLOT_SUCCESSOR",
 }
+# Lines of names.txt that a release has deprecated, and a later one has removed.
+REMOVED_NAMES = set()
 
 
 class Sample:
@@ -154,6 +158,17 @@ def test_export_imports(sample):
     compare(lines(lethectl(node, "export", "--all")), lines(read(sample.file("export.ndjson"))), "the export")
 
 
+def test_contract_keeps_its_promises(sample):
+    broken = broken_promises(json.loads(read(sample.file("openapi.json"))), served_contract())
+    check(not broken, "\n  ".join([f"{len(broken)} changes can break a client:", *broken[:30]]))
+
+
+def test_names_stay(sample):
+    stored = set(read(sample.file("names.txt")).splitlines())
+    equal({name.split()[0] for name in stored}, {"metric", "option", "lethectl"}, "the kinds of names")
+    equal(sorted(stored - set(current_names()) - REMOVED_NAMES), [], "names that are gone")
+
+
 def every_kind_has_a_sample(folders):
     """And no kind has another number than in a sample."""
     known, missing = kinds(), {name for names in kinds().values() for name in names} - WITHOUT_SAMPLE
@@ -181,6 +196,8 @@ def read_all(folders, words=()):
         for name, test in tests_in(globals()).items()
     }
     tests["every_kind_has_a_sample"] = (every_kind_has_a_sample, folders.values())
+    for test in (comparison_finds_breaks, comparison_allows_additions):
+        tests[test.__name__] = (lambda test=test: test(served_contract()),)
     runner = Runner()
     for name, call in tests.items():
         if not words or any(word in name for word in words):
