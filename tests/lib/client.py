@@ -201,7 +201,8 @@ class Client:
                 already_deleted=reply["already_deleted_count"],
                 first_seq=reply["first_seq"],
                 last_seq=reply["last_seq"],
-                replicas=reply.get("replicas"),
+                applied_nodes=reply.get("applied_nodes"),
+                pending_nodes=reply.get("pending_nodes"),
             )
 
         return self.call(node, "delete", channel, args, method, path, body, fill)

@@ -57,11 +57,11 @@ def check_replicas(cluster, client, slots):
             applied, pending = gone["applied_nodes"], gone["pending_nodes"]
             expect(
                 sorted(applied + pending) == holders,
-                f"node {node.id} says {gone['replicas']}, the slot has replicas on {holders}",
+                f"node {node.id} says applied by {applied}, pending at {pending}, the slot has replicas on {holders}",
             )
             expect(
                 applied and down.id not in applied,
-                f"node {node.id} says {gone['replicas']}, but node {down.id} is down",
+                f"node {node.id} says applied by {applied}, pending at {pending}, but node {down.id} is down",
             )
             for other in cluster.others(down):
                 state = ask(other, "/v1/deletes/" + gone["delete_id"])
