@@ -594,7 +594,7 @@ paths:
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
-      - $ref: '#/components/parameters/all_deletes'
+      - $ref: '#/components/parameters/include_automatic'
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/consistency'
@@ -943,7 +943,7 @@ paths:
       - $ref: '#/components/parameters/only_channel_prefix'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
-      - $ref: '#/components/parameters/all_deletes'
+      - $ref: '#/components/parameters/include_automatic'
       - $ref: '#/components/parameters/since'
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/limit'
@@ -3259,7 +3259,7 @@ components:
           type: string
           description: >-
             The idempotency key. A retry with the same one and the same `from_uid` stores nothing. If its message was edited
-            or deleted, a send counts as a duplicate whatever its payload, for `dedup.window_hours`.
+            or deleted, a send counts as a duplicate whatever its payload, for `dedup.window`.
           minLength: 1
           maxLength: 128
         expected_last_seq:
@@ -6785,7 +6785,7 @@ components:
       description: >-
         Number that the client gave the message. For a send, only allowed if the body is not JSON. A read without
         `from_uid` searches up to 10,000 messages, the newest first; `next_cursor` continues with older ones. With
-        `from_uid`, it finds only messages that arrived within `dedup.window_hours`, or a little earlier.
+        `from_uid`, it finds only messages that arrived within `dedup.window`, or a little earlier.
       schema:
         type: string
         minLength: 1
@@ -6958,8 +6958,8 @@ components:
       schema:
         type: string
         maxLength: 256
-    all_deletes:
-      name: all
+    include_automatic:
+      name: include_automatic
       in: query
       description: >-
         Also lists expiries and edits. Without it, a list has only the deletes that a client asked for. The default is

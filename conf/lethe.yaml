@@ -89,7 +89,7 @@ cluster:
   # Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.
   # Must be true or false. Applied by a reload (SIGHUP).
   #auto_replace: true
-  # Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replicas set'. A cluster with fewer nodes has one replica per node.
+  # Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replica set-count'. A cluster with fewer nodes has one replica per node.
   # Must be a whole number, from 1 to 7 replicas. Cannot be changed later.
   #replica_count: 3
   # Number of slots. Each channel belongs to one slot, and each slot is a Raft group.
@@ -159,8 +159,8 @@ erasure:
 # Detection of repeated messages.
 dedup:
   # How long a repeated client_msg_no returns the first result instead of storing the message again.
-  # Must be a whole number, from 1 to 8760 hours. Applied by a reload (SIGHUP).
-  #window_hours: 24
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1h to 365d. Applied by a reload (SIGHUP).
+  #window: 1d
 
 # Memory and disk space.
 storage:

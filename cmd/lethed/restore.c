@@ -83,7 +83,7 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
     struct flag_words words = {.items = items, .max = ARRAY_LEN(items)};
     const struct subcommand command = {
         "usage: lethed restore --from SOURCE... --data-dir NEW [FLAG ...]\n\n"
-        "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what\n"
+        "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what "
         "exists, and any source may supply a message. The result is complete up to a time, or its losses are listed.\n",
         flags, ARRAY_LEN(flags), &words};
     struct why why = {0};

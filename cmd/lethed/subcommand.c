@@ -35,6 +35,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
         struct buf help = BUF_INIT;
         buf_printf(&help, "%s\n", command->usage);
         flags_help(flags, count, &help);
+        flags_wrap_help(&help);
         *ret_code = lethed_print(&help);
     }
     free(flags);

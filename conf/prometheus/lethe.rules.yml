@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas lag behind their leader {{ $labels.instance }}"
-          description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replicas --lagging' lists them."
+          description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replica list --lagging' lists them."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
       - alert: LetheCatchupFails
         expr: increase(lethe_catchup_failed_total[15m]) > 3

@@ -327,7 +327,7 @@ class Once(argparse.Action):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("certificate", help="to check names, its salt must be in CERTIFICATE.salt")
-    parser.add_argument("keys", help="the keys of the cluster, as 'lethectl certificate keys' prints them")
+    parser.add_argument("keys", help="the keys of the cluster, as 'lethectl key list' prints them")
     users = parser.add_mutually_exclusive_group()
     users.add_argument("--from-uid", action=Once, help="the user that the job has erased")
     users.add_argument("--from-uids", action=Once, metavar="FILE", help="its users, one in each line")

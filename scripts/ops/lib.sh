@@ -37,9 +37,15 @@ is_number() {
     esac
 }
 
-# needs_number "$@": checks that a flag is followed by a number
-needs_number() {
-    is_number "${2:-}" || usage_error "$1 needs a number"
+# needs_time "$@": checks that a flag is followed by a time, such as 30s, 5m, 2h or 7d. Sets ops_seconds.
+needs_time() {
+    echo "${2:-}" | grep -Eqx '(0|[1-9][0-9]{0,5})[smhd]' || usage_error "$1 needs a time like 30s, 5m, 2h or 7d"
+    case $2 in
+    *s) ops_seconds=${2%s} ;;
+    *m) ops_seconds=$((${2%m} * 60)) ;;
+    *h) ops_seconds=$((${2%h} * 3600)) ;;
+    *d) ops_seconds=$((${2%d} * 86400)) ;;
+    esac
 }
 
 # ops_flag "$@": reads a flag common to all scripts. Sets ops_took to the number of arguments used, 0 if
@@ -57,8 +63,8 @@ ops_flag() {
         ops_took=2
         ;;
     --timeout)
-        needs_number "$@"
-        ops_timeout=$2
+        needs_time "$@"
+        ops_timeout=$ops_seconds
         ops_took=2
         ;;
     -*) usage_error "unknown flag $1" ;;

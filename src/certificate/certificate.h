@@ -142,7 +142,7 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate);
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);
 /* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's
- * replicas. `saved` is the output of `lethectl certificate keys`, once or many times, and may also have other clusters.
+ * replicas. `saved` is the output of `lethectl key list`, once or many times, and may also have other clusters.
  * Sets *ret_replicas to the number of replicas that the check has assumed.
  *
  * An error does not mean that the certificate is forged: the keys may be of another time. `why` says what is missing.

@@ -121,7 +121,7 @@ static enum err check_saved(const struct saved_keys *keys, uint64_t node, const 
             return OK;
     return why_set(why, ERR_NOT_FOUND,
                    "the key that signed for node %" PRIu64 " is not saved; if that node is new, add the output of "
-                   "'lethectl certificate keys'",
+                   "'lethectl key list'",
                    node);
 }
 

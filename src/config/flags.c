@@ -127,6 +127,7 @@ void config_print_help(struct buf *out)
     buf_append_string(out, "\nexit codes: 0 stopped by a signal, 1 could not start, 2 wrong "
                            "configuration,\n70 failed write, damaged data or hung stop: read the log before you "
                            "restart it\n");
+    flags_wrap_help(out);
     arena_done(&line.texts);
     config_done(&config);
 }

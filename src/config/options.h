@@ -13,7 +13,7 @@
  *            NUMBER  an integer from min to max
  *            SIZE    bytes: 8MiB, 64KiB, 1GiB or a plain number
  *            TIME    stored in milliseconds: 250ms, 10s, 5m, 2h, 7d
- *            HOURS, DAYS  a plain number of hours or days, stored in milliseconds
+ *            DAYS    a plain number of days, stored in milliseconds
  *            BOOL    true or false
  *            LIST    at most max strings; comma-separated in the environment and in flags
  *   default  in the stored unit (bytes, milliseconds), as are min and max
@@ -93,7 +93,7 @@ struct config_list {
     NODE(auto_replace, "cluster.auto_replace", BOOL, true, 0, 1, "", RELOAD, \
       "Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.") \
     NODE(replica_count, "cluster.replica_count", NUMBER, 3, 1, 7, "replicas", CREATION, \
-      "Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replicas set'. A cluster with fewer nodes has one replica per node.") \
+      "Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replica set-count'. A cluster with fewer nodes has one replica per node.") \
     NODE(slot_count, "cluster.slot_count", NUMBER, 64, 1, 4096, "slots", CREATION, \
       "Number of slots. Each channel belongs to one slot, and each slot is a Raft group.") \
     NODE(tick_ms, "cluster.tick", TIME, 100, 10, 10000, "", RESTART, \
@@ -129,7 +129,7 @@ struct config_list {
       "Number of newest records that a slot keeps completely. Of older ones, only requested deletes stay, and replicas that missed one need a full copy.") \
     NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
       "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.") \
-    NODE(dedup_window_ms, "dedup.window_hours", HOURS, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 8760 * CONFIG_HOUR_MS, "hours", RELOAD, \
+    NODE(dedup_window_ms, "dedup.window", TIME, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 365 * CONFIG_DAY_MS, "", RELOAD, \
       "How long a repeated client_msg_no returns the first result instead of storing the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
       "Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.") \
@@ -185,7 +185,6 @@ struct config_list {
 #define CONFIG_TYPE_NUMBER uint64_t
 #define CONFIG_TYPE_SIZE uint64_t
 #define CONFIG_TYPE_TIME uint64_t
-#define CONFIG_TYPE_HOURS uint64_t
 #define CONFIG_TYPE_DAYS uint64_t
 #define CONFIG_TYPE_BOOL bool
 #define CONFIG_TYPE_LIST struct config_list

@@ -90,7 +90,6 @@ const struct config_type_row config_table_types[] = {
         {{"B", 1}, {"", 1}, {"KiB", CONFIG_KIB}, {"MiB", CONFIG_MIB}, {"GiB", CONFIG_GIB}, {"TiB", 1024 * CONFIG_GIB}}},
     [CONFIG_IS_TIME] = {"TIME", "a time like 250ms, 10s, 5m, 2h or 7d",
         {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", CONFIG_HOUR_MS}, {"d", CONFIG_DAY_MS}}},
-    [CONFIG_IS_HOURS] = {"HOURS", "a whole number", {{"", CONFIG_HOUR_MS}}},
     [CONFIG_IS_DAYS] = {"DAYS", "a whole number", {{"", CONFIG_DAY_MS}}},
 };
 /* clang-format on */
@@ -256,7 +255,6 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     case CONFIG_IS_NUMBER:
     case CONFIG_IS_SIZE:
     case CONFIG_IS_TIME:
-    case CONFIG_IS_HOURS:
     case CONFIG_IS_DAYS:
         err = set_number(config, option, text, why);
         break;
@@ -330,7 +328,6 @@ void config_value_text(const struct config *config, enum config_option option, s
     case CONFIG_IS_NUMBER:
     case CONFIG_IS_SIZE:
     case CONFIG_IS_TIME:
-    case CONFIG_IS_HOURS:
     case CONFIG_IS_DAYS:
         print_scaled(row->type, *(const uint64_t *)field, out);
         break;

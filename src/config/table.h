@@ -13,7 +13,6 @@ enum config_type {
     CONFIG_IS_NUMBER,
     CONFIG_IS_SIZE,
     CONFIG_IS_TIME,
-    CONFIG_IS_HOURS,
     CONFIG_IS_DAYS,
     CONFIG_IS_BOOL,
     CONFIG_IS_LIST

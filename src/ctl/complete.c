@@ -48,8 +48,8 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (first < last && strcmp(words[first], "help") == 0)
         first++;
     const struct ctl_command *command = ctl_find_command(last - first, words + first, &taken);
-    const struct ctl_flag_table flags =
-        ctl_flags_select(table, command != NULL ? command->flags : "", CTL_COMMON_FLAGS);
+    const struct ctl_flag_table flags = command != NULL ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
+                                                        : ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
     /* the last word is the value of a flag */
     if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME) {

@@ -26,7 +26,7 @@ static int set_output(struct ctl *ctl, const struct ctl_command *command)
 /* An empty argument is usually a variable that was not set. Only the TEXT of a message, the last one, may be empty. */
 static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *command)
 {
-    bool ends_with_text = strstr(command->arguments, "TEXT") != NULL;
+    bool ends_with_text = strstr(command->arguments, "TEXT|-") != NULL;
     for (size_t i = 0; i + ends_with_text < ctl->words_count; i++)
         if (ctl->words[i][0] == '\0')
             return true;
@@ -66,7 +66,7 @@ static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const 
             return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
 
     struct why why = {0};
-    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
+    const struct ctl_flag_table taken = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
     struct flag_words found = {.items = ctl->words, .max = CTL_WORDS_MAX};
     if (flags_parse(taken.rows, taken.count, count, words, &found, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);

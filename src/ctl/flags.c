@@ -8,6 +8,50 @@
 
 enum { DAY_MS = 24 * 3600 * 1000 };
 
+/* clang-format off */
+const struct ctl_flag_text ctl_flag_texts[] = {
+    {"send", "from-uid", "sender of the message"},
+    {"edit", "erase", "start to purge the old payload from the data files now; backups keep it"},
+    {"channel list", "channel-type", "only channels of this type"},
+    {"channel list", "channel-prefix", "only channels whose id starts with TEXT"},
+    {"get", "limit", "show at most N messages (default without a range: 50)"},
+    {"tail", "limit", "begin with at most N stored messages (default: 10; with --after-seq, all)"},
+    {"changes", "follow", "continue with new changes"},
+    {"import", "yes", "also set retention limits and rules that delete messages now"},
+    {"export", "all", "export all channels, or those of --channel-type and --channel-prefix"},
+    {"export", "start-seq", "start at this seq in each channel"},
+    {"export", "end-seq", "end at this seq in each channel"},
+    {"delete", "all", "delete all messages of the channel"},
+    {"delete-log list", "limit", "show at most N deletes (default: 100; with -o ndjson or csv, all)"},
+    {"delete-log list", "reason", "only deletes with this reason"},
+    {"delete-log list", "operator", "only deletes of this operator"},
+    {"delete-log show", "wait", "wait at most TIME until all replicas have applied the delete (--wait alone: 5m)"},
+    {"delete-log collect", "all", "all slots"},
+    {"delete-log collect", "wide", "also show the slots that are unchanged"},
+    {"erase", "from-uid", "the same as USER"},
+    {"erase", "file", "save the certificate in FILE, and its salt in FILE.salt"},
+    {"erase", "before", "only messages older than TIME: RFC 3339, or milliseconds since 1970"},
+    {"retention set", "all", "apply to all channels; needed if there is no other condition"},
+    {"hold set", "all", "hold all channels; needed if there is no other condition"},
+    {"hold set", "reason", "why the messages must be kept"},
+    {"hold lift", "reason", "why the hold may end"},
+    {"consumer set", "cursor", "confirm all changes up to this cursor, from 'changes'"},
+    {"certificate verify", "from-uid", "check that the erasure was for this user"},
+    {"certificate verify", "from-uids", "check that the erasure was for the users in FILE, one in each line"},
+    {"certificate verify", "channel-id", "check that the erasure was for channels with this id"},
+    {"certificate verify", "channel-prefix", "check that the erasure was for channels with this prefix"},
+    {"erase-drill", "wait", "wait at most TIME for each step (default: 5m)"},
+    {"status", "wide", "show all replicas that lag, not only the worst 10"},
+    {"health", "wait", "wait at most TIME until all nodes are ready, and every slot has a leader and all its replicas (--wait alone: 5m)"},
+    {"check", "wide", "also show the slots whose replicas are equal"},
+    {"raft-log compact", "all", "all slots"},
+    {"raft-log compact", "keep", "keep the newest N applied entries of each log (default: 0)"},
+    {"raft-log compact", "wide", "show a row for each replica, not only the totals"},
+    {"job list", "limit", "show at most N jobs (default: 100; with --state, all)"},
+};
+/* clang-format on */
+const size_t ctl_flag_texts_count = ARRAY_LEN(ctl_flag_texts);
+
 static enum err set_file(const struct flag *flag, const char *text, struct why *why)
 {
     (void)why;
@@ -31,41 +75,42 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("start-seq", 0, NUMBER, &flags->from_seq, "SEQ", "start at this seq", .min = 1, .is_given = &flags->has_from_seq),
         FLAG("end-seq", 0, NUMBER, &flags->to_seq, "SEQ", "end at this seq", .min = 1, .is_given = &flags->has_to_seq),
         FLAG("after-seq", 0, NUMBER, &flags->after_seq, "SEQ", "start after this seq", .is_given = &flags->has_after_seq),
-        FLAG("consistency", 0, TEXT, &flags->consistency, "LEVEL", "linearizable or local (default: linearizable)"),
-        FLAG("raw", 0, SWITCH, &flags->is_raw, NULL, "write only the payload of the message, as bytes"),
-        FLAG("wide", 0, SWITCH, &flags->is_wide, NULL, "show whole payloads and all rows"),
+        FLAG("consistency", 0, TEXT, &flags->consistency, "LEVEL", "linearizable, or local, which may miss recent changes (default: linearizable)"),
+        FLAG("raw", 0, SWITCH, &flags->is_raw, NULL, "write only the payload, as bytes; needs exactly one SEQ"),
+        FLAG("wide", 0, SWITCH, &flags->is_wide, NULL, "show whole payloads"),
         FLAG("recent", 0, SWITCH, &flags->is_recent, NULL, "order by the last message, the latest first; needs --channel-prefix"),
         FLAG("no-empty", 0, SWITCH, &flags->omits_empty, NULL, "leave out channels without messages; needs --channel-prefix"),
         FLAG("slot", 0, NUMBER, &flags->slot, "N", "only this slot", .max = 4095, .is_given = &flags->has_slot),
-        FLAG("since", 0, TEXT, &flags->since, "TIME|FILE", "start at this time: RFC 3339, milliseconds since 1970, or -1h; with backup, at this full backup or its manifest"),
+        FLAG("since", 0, TEXT, &flags->since, "TIME", "start at this time: RFC 3339, milliseconds since 1970, or -1h"),
         FLAG("until", 0, TEXT, &flags->until, "TIME", "end at this time, in the same forms"),
-        FLAG("all", 0, SWITCH, &flags->is_all, NULL, "all slots, channels or messages; with delete-log list, also expiries and edits"),
+        FLAG("all", 0, SWITCH, &flags->is_all, NULL, "select all messages of the cluster; needed if there is no other condition"),
+        FLAG("include-automatic", 0, SWITCH, &flags->includes_automatic, NULL, "also list expiries and edits; --operator and --reason imply it"),
         FLAG("ready", 0, SWITCH, &flags->is_ready, NULL, "check that the servers are ready for requests, not only alive"),
-        FLAG("file", 'f', TEXT, &flags->file, "FILE", "write to this file; - is standard output", .set = set_file),
-        FLAG("manifest", 0, TEXT, &flags->manifest, "FILE", "also write a small description of the backup to this file, for --since"),
-        FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "sender of the new message, or of the messages to select"),
-        FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO is stored once"),
+        FLAG("file", 0, TEXT, &flags->file, "FILE", "write to this file (default: standard output)", .set = set_file),
+        FLAG("manifest", 0, TEXT, &flags->manifest, "FILE", "also write a small description of the backup to this file, for --base"),
+        FLAG("base", 0, TEXT, &flags->base, "FILE", "write a differential backup, with the changes after this full backup; its manifest is enough"),
+        FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "only messages of this user"),
+        FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO and sender is stored once within dedup.window"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),
         FLAG("expected-version", 0, NUMBER, &flags->expected_version, "N", "edit only if the message has this version (default: the one that it has now)", .min = 1),
         FLAG("encoding", 0, TEXT, &flags->encoding, "FORMAT", "how TEXT is encoded: utf8, json or base64 (default: utf8)"),
         FLAG("ttl", 0, TEXT, &flags->ttl, "TIME", "delete the message after TIME, such as 30s or 24h"),
         FLAG("max-age", 0, TEXT, &flags->max_age, "TIME", "delete messages that are older than TIME, such as 30d"),
-        FLAG("max-messages", 0, NUMBER, &flags->max_messages, "N", "keep the newest N messages of each channel", .min = 1),
-        FLAG("max-bytes", 0, NUMBER, &flags->max_bytes, "N", "keep the newest N bytes of payloads in each channel", .min = 1),
+        FLAG("max-messages", 0, NUMBER, &flags->max_messages, "N", "keep the newest N messages of a channel", .min = 1),
+        FLAG("max-size", 0, SIZE, &flags->max_bytes, "SIZE", "keep the newest messages of a channel whose payloads fit into SIZE, such as 1GiB", .min = 1),
         FLAG("max-idle", 0, TEXT, &flags->max_idle, "TIME", "delete all messages of a channel TIME after its last one"),
-        FLAG("keep", 0, NUMBER, &flags->keep, "N", "delete all but the newest N", .is_given = &flags->has_keep),
+        FLAG("keep", 0, NUMBER, &flags->keep, "N", "delete all but the newest N messages", .is_given = &flags->has_keep),
         FLAG("before", 0, TEXT, &flags->before, "TIME", "only messages older than TIME: RFC 3339, milliseconds since 1970, or -1h"),
-        FLAG("seqs", 0, TEXT, &flags->seqs, "SEQ,...", "delete these messages"),
         FLAG("channel-type", 0, NUMBER, &flags->channel_type, "N", "only in channels of this type", .max = 255, .is_given = &flags->has_channel_type),
         FLAG("channel-prefix", 0, TEXT, &flags->channel_prefix, "TEXT", "only in channels whose id starts with TEXT"),
         FLAG("channel-id", 0, TEXT, &flags->channel_id, "ID", "only in channels with exactly this id"),
         FLAG("from-uids", 0, TEXT, &flags->users_file, "FILE", "only messages of the users in FILE, one in each line, in UTF-8"),
         FLAG("forget-channels", 0, SWITCH, &flags->is_forgetting, NULL, "also remove the channels that are left empty, with their names and limits"),
-        FLAG("block", 0, SWITCH, &flags->is_blocking, NULL, "also refuse new messages of the user, until user unblock"),
+        FLAG("block", 0, SWITCH, &flags->is_blocking, NULL, "also refuse new messages of the user, until 'user unblock'; needs exactly one user"),
         FLAG("clamp", 0, SWITCH, &flags->is_clamped, NULL, "allow a range to end after the last message"),
-        FLAG("erase", 0, SWITCH, &flags->is_erasing, NULL, "remove the messages from the data files now, not within erasure.deadline; backups keep them"),
-        FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason in the delete log, or for a hold"),
-        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator in the delete log; with a token, the token's name is recorded"),
+        FLAG("erase", 0, SWITCH, &flags->is_erasing, NULL, "start to purge the messages from the data files now, not within erasure.deadline; backups keep them"),
+        FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason to record in the delete log"),
+        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator to record in the delete log; with a token, the token's name is recorded"),
         FLAG("dry-run", 0, SWITCH, &flags->is_dry_run, NULL, "show what would be done, without doing it"),
         FLAG("yes", 'y', SWITCH, &flags->is_yes, NULL, "do not ask for confirmation"),
         FLAG("channel", 0, TEXT, &flags->channel, "TYPE/ID", "store all messages in this channel"),
@@ -73,26 +118,25 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("batch", 0, NUMBER, &flags->batch, "N", "messages per request (default: 500)", .min = 1, .max = 1024),
         FLAG("to", 0, TEXT, &flags->node, "NODE", "id or name of the new leader (default: the most up-to-date node)"),
         FLAG("lagging", 0, SWITCH, &flags->is_lagging, NULL, "only replicas that are down, receive a copy, or lag by --min-lag"),
-        FLAG("min-lag", 0, NUMBER, &flags->min_lag, "N", "log entries that count as lag (default: 1)", .min = 1),
-        FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "wait at most TIME (--wait alone: 5m)", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
+        FLAG("min-lag", 0, NUMBER, &flags->min_lag, "N", "with --lagging: log entries that count as lag (default: 1)", .min = 1),
+        FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "stop waiting after TIME, while the job continues (default: no limit; --wait alone: 5m)", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
         FLAG("purged", 0, SWITCH, &flags->is_purged, NULL, "show or wait until the messages are removed from the files of all replicas"),
         FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show or wait until all consumers have confirmed the delete"),
-        FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "a cursor of the feed, from changes or consumer show"),
-        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), running, done, held, failed or cancelled"),
+        FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "start at this cursor, from 'changes' or 'consumer show'"),
+        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), queued, running, done, held, failed or cancelled"),
         FLAG("from-start", 0, SWITCH, &flags->is_from_start, NULL, "begin with all stored messages (default: now)"),
         FLAG("slots", 0, TEXT, &flags->slots, "N,START-END,...", "only these slots"),
         FLAG("watch", 0, OPTIONAL_TIME, &flags->watch_ms, "TIME", "repeat at this interval (default: 2s)", .min = 100, .max = DAY_MS, .is_given = &flags->has_watch),
-        FLAG("count", 0, NUMBER, &flags->count, "N", "stop after N repetitions", .min = 1, .is_given = &flags->has_count),
+        FLAG("count", 0, NUMBER, &flags->count, "N", "show the status N times", .min = 1, .is_given = &flags->has_count),
         FLAG("follow", 'f', SWITCH, &flags->is_following, NULL, "continue with new messages"),
-        FLAG("exit-when-healthy", 0, SWITCH, &flags->is_waiting_for_health, NULL, "wait until the cluster is healthy, at most --timeout"),
         FLAG("zone", 0, TEXT, &flags->zone, "ZONE", "failure domain of the node, such as a rack"),
-        FLAG("keys", 0, TEXT, &flags->keys, "FILE", "file with the keys to trust, from certificate keys"),
+        FLAG("keys", 0, TEXT, &flags->keys, "FILE", "file with the keys to trust, from 'key list'"),
         FLAG("salt", 0, TEXT, &flags->salt, "SALT", "salt of the job, to check its names (default: the content of FILE.salt)"),
         FLAG("verbose", 0, SWITCH, &flags->is_verbose, NULL, "also show the key and the slots of each node"),
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
-        FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "do not wait for the result"),
-        FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "delete only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "delete records of any age; replicas that missed them need a full copy"),
+        FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
+        FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
+        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "remove records of any age; replicas that missed them need a full copy"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");
@@ -108,6 +152,21 @@ struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const
         for (size_t i = 0; i < table->count; i++)
             if (words_has(lists[list], bytes_of_string(table->rows[i].name)))
                 ret.rows[ret.count++] = table->rows[i];
+    }
+    return ret;
+}
+
+struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const struct ctl_command *command,
+                                   const char *more_names)
+{
+    struct ctl_flag_table ret = ctl_flags_select(table, command->flags, more_names);
+    for (size_t i = 0; i < ctl_flag_texts_count; i++) {
+        const struct ctl_flag_text *text = &ctl_flag_texts[i];
+        if (strcmp(text->command, command->name) != 0)
+            continue;
+        for (size_t j = 0; j < ret.count; j++)
+            if (strcmp(ret.rows[j].name, text->flag) == 0)
+                ret.rows[j].help = text->help;
     }
     return ret;
 }

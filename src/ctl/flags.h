@@ -10,6 +10,13 @@ struct ctl_flag_table {
     size_t count;
 };
 
+/* The help of a flag for one command, where the general text in the table does not fit. */
+struct ctl_flag_text {
+    const char *command, *flag, *help;
+};
+extern const struct ctl_flag_text ctl_flag_texts[];
+extern const size_t ctl_flag_texts_count;
+
 /* Fills the table of all flags. Its rows point to the members of *flags, which must outlive the table. */
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags);
 
@@ -18,6 +25,9 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags);
 
 /* Returns the rows listed in names, followed by those in more_names. Both are lists of names separated by spaces. */
 struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const char *names, const char *more_names);
+/* Returns the flags of a command with its own help texts, followed by the rows in more_names. */
+struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const struct ctl_command *command,
+                                   const char *more_names);
 /* Returns the number of words before the name of the command. These are common flags and their values. */
 int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words);
 

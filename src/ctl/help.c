@@ -41,40 +41,36 @@ static void list_groups(struct buf *out)
     }
 }
 
-/* Appends one line, broken between words to fit into CTL_HELP_COLUMNS. In a row of two columns, which two spaces
- * separate, the second column keeps its indentation. */
-static void wrap_line(const char *line, size_t len, struct buf *out)
-{
-    size_t indent = 0, column = 0;
-    for (size_t i = 2; i < len && i < CTL_HELP_COLUMNS / 2; i++)
-        if (line[i - 2] == ' ' && line[i - 1] == ' ')
-            indent = i;
-    for (size_t at = 0, word; at < len; at += word, column += word) {
-        word = 1 + strcspn(line + at + 1, " \n"); /* length of the word and the space before it */
-        if (column + word > CTL_HELP_COLUMNS && line[at] == ' ') {
-            buf_printf(out, "\n%*s", (int)indent, "");
-            column = indent;
-            at++;
-            word--;
-        }
-        buf_append(out, line + at, word);
-    }
-    buf_put_u8(out, '\n');
-}
-
 /* Writes a help text, whose lines all end with a newline, and releases it. */
 static int write_out(struct buf *text)
 {
-    struct buf out = BUF_INIT;
-    for (const char *line = buf_string(text), *end; (end = strchr(line, '\n')) != NULL; line = end + 1)
-        wrap_line(line, (size_t)(end - line), &out);
-    buf_done(text);
-    return ctl_write_take(&out);
+    flags_wrap_help(text);
+    return ctl_write_take(text);
+}
+
+/* Appends what a user probably wants who gives a word that no command begins with: a command of lethed, our word for
+ * the same thing, or the commands that have it as their verb. Appends nothing if the word is none of these. */
+static void suggest_by_meaning(const char *word, struct buf *out)
+{
+    static const char *const meanings[][2] = {{"dump", "'lethed dump'"},
+                                              {"restore", "'lethed restore'"},
+                                              {"token", "'lethed token'"},
+                                              {"read", "'get'"},
+                                              {"log", "'raft-log' or 'delete-log'"}};
+    for (size_t i = 0; i < ARRAY_LEN(meanings); i++)
+        if (strcmp(meanings[i][0], word) == 0)
+            buf_append_string(out, meanings[i][1]);
+
+    for (size_t i = 0; i < ctl_commands_count; i++) {
+        const char *space = strchr(ctl_commands[i].name, ' ');
+        if (space != NULL && strcmp(space + 1, word) == 0)
+            buf_printf(out, "%s'%s'", out->len > 0 ? " or " : "", ctl_commands[i].name);
+    }
 }
 
 int ctl_unknown_command(int count, char **words)
 {
-    struct buf nouns = BUF_INIT, verbs = BUF_INIT;
+    struct buf nouns = BUF_INIT, verbs = BUF_INIT, meant = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name, *verb = verb_of(&ctl_commands[i], words[0]);
         buf_printf(&nouns, "%.*s ", (int)strcspn(name, " "), name);
@@ -84,12 +80,16 @@ int ctl_unknown_command(int count, char **words)
     buf_append_string(&nouns, "help version");
     struct bytes noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
     struct bytes verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
+    suggest_by_meaning(words[0], &meant);
+
     if (verb.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s %s'; did you mean '%s %.*s'?", words[0], words[1], words[0],
                  (int)verb.len, (const char *)verb.data);
     else if (verbs.len > 0)
         ctl_fail(CTL_USAGE, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
                  words[0]);
+    else if (meant.len > 0)
+        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean %s?", words[0], buf_string(&meant));
     else if (noun.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean '%.*s'?", words[0], (int)noun.len,
                  (const char *)noun.data);
@@ -97,6 +97,7 @@ int ctl_unknown_command(int count, char **words)
         ctl_fail(CTL_USAGE, "unknown command '%s'; see: lethectl help", words[0]);
     buf_done(&nouns);
     buf_done(&verbs);
+    buf_done(&meant);
     return CTL_USAGE;
 }
 
@@ -120,7 +121,7 @@ int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *c
     struct buf out = BUF_INIT;
     buf_printf(&out, "usage: lethectl %s%s%s [FLAG ...]\n\n%s\n\n", command->name,
                command->arguments[0] != '\0' ? " " : "", command->arguments, command->help);
-    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
+    const struct ctl_flag_table taken = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
     flags_help(taken.rows, taken.count, &out);
     return write_out(&out);
 }

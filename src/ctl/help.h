@@ -6,8 +6,6 @@
 
 #include "ctl/flags.h"
 
-enum { CTL_HELP_COLUMNS = 100 }; /* longer lines of help are wrapped */
-
 struct ctl_exit_row {
     int code;
     const char *name, *meaning;

@@ -36,11 +36,10 @@ static void add_flag(const struct flag *flag, struct buf *out)
     buf_append_string(out, "\n");
 }
 
-static void add_flags(const struct ctl_flag_table *table, const char *names, struct buf *out)
+static void add_flags(const struct ctl_flag_table *flags, struct buf *out)
 {
-    const struct ctl_flag_table named = ctl_flags_select(table, names, "");
-    for (size_t i = 0; i < named.count; i++)
-        add_flag(&named.rows[i], out);
+    for (size_t i = 0; i < flags->count; i++)
+        add_flag(&flags->rows[i], out);
 }
 
 static void add_command(const struct ctl_flag_table *table, const struct ctl_command *command, struct buf *out)
@@ -52,7 +51,8 @@ static void add_command(const struct ctl_flag_table *table, const struct ctl_com
     buf_append_string(out, "\"\n");
     append(command->help, out);
     buf_append_string(out, ".\n");
-    add_flags(table, command->flags, out);
+    const struct ctl_flag_table own = ctl_flags_of(table, command, "");
+    add_flags(&own, out);
 }
 
 static void add_exit_codes(struct buf *out)
@@ -93,7 +93,8 @@ int ctl_help_man(const struct ctl_flag_table *table)
                "Destructive commands ask for confirmation; without a terminal they need "
                "\\fB\\-\\-yes\\fR.\n.SH OPTIONS\nThese flags work with all commands:\n",
                LETHE_VERSION);
-    add_flags(table, CTL_COMMON_FLAGS, &out);
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    add_flags(&common, &out);
     buf_append_string(&out, ".SH COMMANDS\n");
     for (size_t i = 0; i < ctl_commands_count; i++)
         add_command(table, &ctl_commands[i], &out);

@@ -74,7 +74,7 @@ const struct route routes[] = {
      .takes = TAKES_JSON,
      .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
-     .offers = LISTED, .parameters = "since_index since until operator reason all limit cursor consistency"},
+     .offers = LISTED, .parameters = "since_index since until operator reason include_automatic limit cursor consistency"},
     {"PUT", CHANNEL "/retention", "set_retention", retention_put_run, ROLE_DELETE, .offers = JSON,
      .takes = TAKES_JSON, .members = "max_age max_messages max_bytes dry_run", .takes_null = true},
     {"GET", CHANNEL "/retention", "retention", retention_get_run, ROLE_READ | ROLE_DELETE,
@@ -97,7 +97,8 @@ const struct route routes[] = {
     {"GET", "/v1/deletes/{delete_id}", "delete_status", delete_status_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .parameters = "wait_for wait"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
-     .parameters = "slot since_index channel_type channel_id channel_prefix operator reason all since until limit "
+     .parameters = "slot since_index channel_type channel_id channel_prefix operator reason include_automatic "
+                   "since until limit "
                    "cursor consistency"},
 
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { HELP_COLUMN = 29 };
+enum { HELP_FLAG_COLUMNS = 29, HELP_COLUMNS = 100 };
 
 enum err flag_list_add(struct flag_list *list, const char *text, struct why *why)
 {
@@ -42,7 +42,10 @@ static enum err set_number(const struct flag *flag, const char *text, struct why
 {
     uint64_t value = 0;
     uint64_t max = flag->max != 0 ? flag->max : INT64_MAX;
-    if (!number_parse(bytes_of_string(text), INT64_MAX, &value))
+    if (flag->kind == FLAG_SIZE && !number_parse_size(bytes_of_string(text), INT64_MAX, &value))
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a size like 8MiB or a number of bytes, not '%.60s'",
+                       flag->name, text);
+    if (flag->kind == FLAG_NUMBER && !number_parse(bytes_of_string(text), INT64_MAX, &value))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be a whole number, not '%.60s'", flag->name, text);
     if (value < flag->min || value > max)
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %" PRIu64 " to %" PRIu64, flag->name, flag->min, max);
@@ -93,6 +96,7 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
         *(const char **)flag->target = text;
         break;
     case FLAG_NUMBER:
+    case FLAG_SIZE:
         err = set_number(flag, text, why);
         break;
     case FLAG_TIME:
@@ -281,8 +285,42 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
         if (flag->kind != FLAG_SWITCH)
             buf_printf(out, flag->kind == FLAG_OPTIONAL_TIME ? "[=%s]" : " %s", flag->value);
 
+        /* The description of a long flag begins on the next line. */
         size_t column = out->len - start;
+        if (column > HELP_FLAG_COLUMNS) {
+            buf_put_u8(out, '\n');
+            column = 0;
+        }
         /* scripts/tools/help-to-man finds the description by the two spaces before it. */
-        buf_printf(out, "%*s  %s\n", column < HELP_COLUMN ? (int)(HELP_COLUMN - column) : 0, "", flag->help);
+        buf_printf(out, "%*s  %s\n", (int)(HELP_FLAG_COLUMNS - column), "", flag->help);
     }
+}
+
+static void wrap_line(const char *line, size_t len, struct buf *out)
+{
+    size_t indent = 0, column = 0;
+    for (size_t i = 2; i < len && i < HELP_COLUMNS / 2; i++)
+        if (line[i - 2] == ' ' && line[i - 1] == ' ')
+            indent = i;
+
+    for (size_t at = 0, word; at < len; at += word, column += word) {
+        word = 1 + strcspn(line + at + 1, " \n"); /* length of the word and the space before it */
+        if (column + word > HELP_COLUMNS && line[at] == ' ') {
+            buf_printf(out, "\n%*s", (int)indent, "");
+            column = indent;
+            at++;
+            word--;
+        }
+        buf_append(out, line + at, word);
+    }
+    buf_put_u8(out, '\n');
+}
+
+void flags_wrap_help(struct buf *text)
+{
+    struct buf out = BUF_INIT;
+    for (const char *line = buf_string(text), *end; (end = strchr(line, '\n')) != NULL; line = end + 1)
+        wrap_line(line, (size_t)(end - line), &out);
+    buf_done(text);
+    *text = out;
 }

@@ -11,6 +11,7 @@ enum flag_kind {
     FLAG_SWITCH,        /* bool; without a value: true */
     FLAG_TEXT,          /* const char *, borrowed from argv */
     FLAG_NUMBER,        /* uint64_t, from min to max */
+    FLAG_SIZE,          /* uint64_t, bytes from min to max: 512, 64KiB, 1GiB */
     FLAG_TIME,          /* uint64_t, milliseconds: 250ms, 10s, 5m, 2h */
     FLAG_OPTIONAL_TIME, /* the same with an optional value: --wait or --wait=10s */
     FLAG_LIST           /* struct flag_list: comma-separated, may be repeated */
@@ -30,7 +31,7 @@ struct flag {
     void *target;
     const char *value; /* name of the value in the help; NULL for a switch */
     const char *help;
-    uint64_t min, max; /* limits of a number or a time; max 0: no upper limit */
+    uint64_t min, max; /* limits of a number, size or time; max 0: no upper limit */
     bool *is_given;    /* may be NULL */
     bool last_wins;    /* a later value may replace an earlier one, such as that of an alias */
     /* Optional, for FLAG_TEXT and FLAG_SWITCH: called with each value instead of storing it in target. text is
@@ -63,8 +64,11 @@ MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, 
                               struct flag_words *words, struct why *why);
 /* Returns the flag that is written as `word`, such as --output or -o, or NULL. */
 const struct flag *flags_find(const struct flag *flags, size_t count, struct bytes word);
-/* Appends one line per flag. */
+/* Appends each flag and its description. The lines can be long; see flags_wrap_help. */
 void flags_help(const struct flag *flags, size_t count, struct buf *out);
+/* Breaks the lines of a help text between words, so that they fit into 100 columns. In a row of two columns, which two
+ * spaces separate, the second column keeps its indentation. The text must end with a newline. */
+void flags_wrap_help(struct buf *text);
 /* Adds the items of a comma-separated list. Errors: ERR_BAD_PARAMETER  more than FLAG_LIST_MAX */
 MUST_USE enum err flag_list_add(struct flag_list *list, const char *text, struct why *why);
 void flag_list_done(struct flag_list *list);

@@ -2,6 +2,8 @@
 /* A strict parser of decimal numbers, for text from outside the process. */
 #include "text/number.h"
 
+#include "base/check.h"
+
 bool number_parse(struct bytes text, uint64_t max, uint64_t *ret)
 {
     enum { DIGITS_MAX = 20 }; /* of UINT64_MAX */
@@ -33,4 +35,29 @@ bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uin
 
     return at < text.len && number_parse(bytes_of(text.data, at), max, ret_first) &&
            number_parse(bytes_of(text.data + at + 1, text.len - at - 1), max, ret_second);
+}
+
+bool number_parse_size(struct bytes text, uint64_t max, uint64_t *ret)
+{
+    static const struct {
+        const char *name;
+        unsigned shift;
+    } units[] = {{"", 0}, {"B", 0}, {"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}};
+
+    size_t digits = 0;
+    while (digits < text.len && text.data[digits] >= '0' && text.data[digits] <= '9')
+        digits++;
+    if (digits == 0)
+        return false;
+
+    struct bytes unit = bytes_of(text.data + digits, text.len - digits);
+    for (size_t i = 0; i < ARRAY_LEN(units); i++) {
+        uint64_t count = 0;
+        if (bytes_is_equal(unit, bytes_of_string(units[i].name)) &&
+            number_parse(bytes_of(text.data, digits), max >> units[i].shift, &count)) {
+            *ret = count << units[i].shift;
+            return true;
+        }
+    }
+    return false;
 }

@@ -12,6 +12,9 @@ bool number_parse(struct bytes text, uint64_t max, uint64_t *ret);
 /* Parses two such numbers with a hyphen between them, as in the id of a delete: "3-17". */
 bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uint64_t *ret_second);
 
+/* Parses a number of bytes, with an optional unit: "512", "512B", "64KiB", "8MiB", "1GiB" or "2TiB". */
+bool number_parse_size(struct bytes text, uint64_t max, uint64_t *ret);
+
 /* The value of a hexadecimal digit in either case; -1 for another byte. */
 static inline int number_hex_digit(uint8_t c)
 {

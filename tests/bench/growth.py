@@ -322,7 +322,7 @@ def sizing_lines(bytes_each):
             " largest store above. That includes"
         ),
         (
-            "the rows for retries, which are removed after `dedup.window_hours`. It assumes three replicas, and nodes"
+            "the rows for retries, which are removed after `dedup.window`. It assumes three replicas, and nodes"
             " with 32 GiB of memory and"
         ),
         (
@@ -361,7 +361,7 @@ def sizing_lines(bytes_each):
             " sends cost more when"
         ),
         (
-            "the active channels, or the hashes of one `dedup.window_hours`, outgrow [their"
+            "the active channels, or the hashes of one `dedup.window`, outgrow [their"
             " cache](reference/sizing.md#memory)."
         ),
         "",

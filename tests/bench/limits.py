@@ -920,7 +920,7 @@ def lateness(node, kind, times, age_s, reason):
     )
     deleted, cursor = [], ""
     while cursor is not None:
-        page = ask(node, f"/v1/deletes?all=true&reason={reason}&limit=1000{cursor}", timeout=60)
+        page = ask(node, f"/v1/deletes?include_automatic=true&reason={reason}&limit=1000{cursor}", timeout=60)
         deleted += [one for one in page["deletes"] if one["channel_type"] == kind and one["deleted_count"]]
         cursor = page["next_cursor"] and "&cursor=" + page["next_cursor"]
     lib.equal(len(deleted), len(times), "deletes")
@@ -1058,7 +1058,7 @@ def backup(report, scale):
             )
             change_chat(cluster, stored, count // 100)
             stored += count // 10000 * 100
-            cpu_s, mib = write_backup(cluster, differential, "--since", f"{folder}/manifest")
+            cpu_s, mib = write_backup(cluster, differential, "--base", f"{folder}/manifest")
             show(
                 report,
                 f"backup: {count:,}, differential",
@@ -1088,7 +1088,7 @@ def idle_backup(report, scale):
         cluster.flush()
         cluster.settle_tables()
         full_s, full_mib = write_backup(cluster, f"{folder}/full", "--manifest", f"{folder}/manifest")
-        cpu_s, mib = write_backup(cluster, f"{folder}/differential", "--since", f"{folder}/manifest")
+        cpu_s, mib = write_backup(cluster, f"{folder}/differential", "--base", f"{folder}/manifest")
         show(
             report,
             f"backup: {count:,} idle channels",

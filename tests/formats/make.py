@@ -36,7 +36,7 @@ class Site:
         cluster = self.stack.enter_context(cluster_of(self.folder, *names))
         for node, name in zip(cluster.nodes, names):
             node.settings["node"]["data_dir"] = name
-            node.settings["dedup"]["window_hours"] = 1
+            node.settings["dedup"]["window"] = "1h"
         return cluster
 
     def wrapper(self, node):
@@ -246,7 +246,7 @@ def first_life(site, story, out, sample):
     story.store("b")
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the differential backup has this
-    lethectl(story.node, "backup", "--since", os.path.join(out, "backup"), "--file", os.path.join(out, "differential"))
+    lethectl(story.node, "backup", "--base", os.path.join(out, "backup"), "--file", os.path.join(out, "differential"))
     story.node.stop()
 
     cluster = site.cluster("node1", "node2")
@@ -296,7 +296,7 @@ def second_life(site, story, cluster, out, sample):
         story.certificate(name, os.path.join(out, f"certificate-{kind}.json"))
     sample["certificates"] = {"delete": [], "edit": [], "job": ["--from-uid", "eve", "--salt", job["salt"]]}
     with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
-        file.write(lethectl(one, "certificate", "keys"))
+        file.write(lethectl(one, "key", "list"))
     erase_beside_a_delete(site, story)
     lethectl(one, "backup", "--file", os.path.join(site.folder, "backup"))  # the nodes store its time
     story.store("e")

@@ -17,7 +17,7 @@ SETTINGS = {
     "cluster": {"balance": "false", "tick": "30ms", "check_interval": "0s"},
     "storage": {"ballast_bytes": 0, "memory_bytes": "32MiB"},
     "delete_log": {"retention_days": 36500},
-    "dedup": {"window_hours": 8760},
+    "dedup": {"window": "365d"},
     "erasure": {"deadline": "87600h"},
 }
 # Members of replies that depend on the time, the leader or later entries, and not on the data.

@@ -191,7 +191,7 @@ class Cluster:
         """All records of the delete log of all slots, from GET /v1/deletes. Their ranges are pairs, as in a dump."""
         records, cursor = [], None
         while True:
-            query = {"all": "true", "limit": 1000, **({"cursor": cursor} if cursor else {})}
+            query = {"include_automatic": "true", "limit": 1000, **({"cursor": cursor} if cursor else {})}
             page = node.insist("GET", "/v1/deletes?" + urlencode(query), expect=200).json
             records += [{**one, "ranges": pairs_of(one["ranges"])} for one in page["deletes"]]
             cursor = page.get("next_cursor")

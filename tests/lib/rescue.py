@@ -36,7 +36,7 @@ def back_up(context, nodes, name="backup", *flags):
 
 
 def back_up_since(context, nodes, full, name="differential"):
-    return back_up(context, nodes, name, "--since", full)
+    return back_up(context, nodes, name, "--base", full)
 
 
 def restore(context, name, sources, slot_count, *flags, address=None):

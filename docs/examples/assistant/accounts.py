@@ -93,7 +93,7 @@ def erasure(user: str, job_id: str) -> dict:
 
 
 def keys() -> str:
-    """Returns the keys of the nodes that are up, in the form of `lethectl certificate keys`."""
+    """Returns the keys of the nodes that are up, in the form of `lethectl key list`."""
     cluster = lethe.request("GET", "/v1/cluster", query={"reports": True})
     replicas = min(cluster["replica_count"], len(cluster["nodes"]))
     return "".join(

@@ -146,7 +146,7 @@ int manifest_read_full(const char *path, json_t **ret)
 {
     int code = manifest_read(path, ret);
     if (code == CTL_OK && !manifest_is_full(*ret))
-        return ctl_fail(CTL_REFUSED, "'%s' is differential: --since needs a full backup or its manifest", path);
+        return ctl_fail(CTL_REFUSED, "'%s' is differential: --base needs a full backup or its manifest", path);
     return code;
 }
 

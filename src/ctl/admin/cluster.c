@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `node list`, `slots` and `leader transfer`. */
+/* The commands `node list`, `slot list` and `leader transfer`. */
 #include "ctl/common/show.h"
 
 static int show_list(struct ctl *ctl, const char *path, const char *list, const struct ctl_column *columns,
@@ -28,7 +28,7 @@ int ctl_run_node_list(struct ctl *ctl)
     return show_list(ctl, "/v1/cluster", "nodes", columns, ARRAY_LEN(columns));
 }
 
-int ctl_run_slots(struct ctl *ctl)
+int ctl_run_slot_list(struct ctl *ctl)
 {
     static const struct ctl_column columns[] = {{">SLOT", "slot"},
                                                 {">LEADER", "leader"},

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `log compact`, `log collect` and `full-sync`, which maintain the Raft logs, the delete log and
- * replicas. */
+/* The commands `raft-log compact`, `delete-log collect` and `full-sync`, which maintain the Raft logs, the
+ * delete log and replicas. */
 #include "base/map.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
@@ -94,7 +94,7 @@ static int check_scope(const struct ctl *ctl)
     return CTL_OK;
 }
 
-int ctl_run_log_compact(struct ctl *ctl)
+int ctl_run_raft_log_compact(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
     int code = check_scope(ctl);
@@ -143,7 +143,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     return ctl_write_take(&out);
 }
 
-int ctl_run_log_collect(struct ctl *ctl)
+int ctl_run_delete_log_collect(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
     int code = check_scope(ctl);
@@ -165,7 +165,7 @@ static int show_full_sync(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;
     buf_printf(&out,
-               "slot %llu: node %llu receives a full copy; for its progress: lethectl replicas "
+               "slot %llu: node %llu receives a full copy; for its progress: lethectl replica list "
                "--slot %llu\n",
                (unsigned long long)jtree_get_u64(root, "slot", 0), (unsigned long long)jtree_get_u64(root, "node", 0),
                (unsigned long long)jtree_get_u64(root, "slot", 0));

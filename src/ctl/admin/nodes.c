@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands that change the cluster: `node ...`, `replicas set`, `upgrade` and `leader balance`. For a change of
+/* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change of
  * nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and shows
  * the progress of its job. */
 #include "base/name.h"
@@ -84,7 +84,7 @@ static void add_losses(const json_t *placement, struct buf *out)
     buf_printf(out, "the cluster survives the loss of %s",
                losses == 0 ? "no node" : client_plural(losses, "node").text);
     if (up == replicas && next <= MIN(nodes, REPLICAS_MAX))
-        buf_printf(out, "; to survive %llu, run 'lethectl replicas set %llu'", (unsigned long long)losses + 1,
+        buf_printf(out, "; to survive %llu, run 'lethectl replica set-count %llu'", (unsigned long long)losses + 1,
                    (unsigned long long)next);
     buf_append_string(out, "\n");
 }
@@ -122,7 +122,7 @@ static int show_placement(struct ctl *ctl, const json_t *root)
     return ctl_write_take(&out);
 }
 
-int ctl_run_node_placement(struct ctl *ctl)
+int ctl_run_placement_show(struct ctl *ctl)
 {
     json_t *root = NULL;
     int code = ctl_get(ctl, "/v1/admin/placement", &root);
@@ -245,11 +245,23 @@ int ctl_run_node_add(struct ctl *ctl)
     return add_node(ctl, 0, ctl->words[0]);
 }
 
+/* Prints what is left to do after a node has been removed. */
+static void remind_of_disk(const struct ctl *ctl)
+{
+    if (!ctl->flags.is_dry_run)
+        ctl_print_stderr("The disk of the removed node still has messages, and later deletes do not reach them.\n"
+                         "When the change is done, stop the node and erase its data directory.\n");
+}
+
 int ctl_run_node_replace(struct ctl *ctl)
 {
     uint64_t old = 0;
     int code = ctl_find_node(ctl, ctl->words[0], &old);
-    return code == CTL_OK ? add_node(ctl, old, ctl->words[1]) : code;
+    if (code == CTL_OK)
+        code = add_node(ctl, old, ctl->words[1]);
+    if (code == CTL_OK)
+        remind_of_disk(ctl);
+    return code;
 }
 
 static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
@@ -283,11 +295,14 @@ int ctl_run_node_undrain(struct ctl *ctl)
 
 int ctl_run_node_remove(struct ctl *ctl)
 {
-    return change_node(ctl, NULL, "The node is removed permanently: its id and its data cannot be used again.",
-                       "Remove the node?");
+    int code = change_node(ctl, NULL, "The node is removed permanently: its id and its data cannot be used again.",
+                           "Remove the node?");
+    if (code == CTL_OK)
+        remind_of_disk(ctl);
+    return code;
 }
 
-int ctl_run_replicas_set(struct ctl *ctl)
+int ctl_run_replica_set_count(struct ctl *ctl)
 {
     uint64_t count = 0;
     if (!number_parse(bytes_of_string(ctl->words[0]), REPLICAS_MAX, &count) || count == 0)
@@ -303,7 +318,7 @@ int ctl_run_replicas_set(struct ctl *ctl)
         ctl_print_stderr(
             "Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
             "Keep a copy of your file of keys for earlier certificates. With more replicas than before, append "
-            "'lethectl certificate keys' to the file. With fewer, begin a new one.\n",
+            "'lethectl key list' to the file. With fewer, begin a new one.\n",
             (unsigned long long)count);
     return code;
 }

@@ -384,8 +384,8 @@ static int check_flags(const struct ctl_flags *flags)
 {
     if (flags->file == NULL && isatty(STDOUT_FILENO) == 1)
         return ctl_fail(CTL_USAGE, "a backup is binary: use --file, or redirect the output");
-    if (flags->manifest != NULL && flags->since != NULL)
-        return ctl_fail(CTL_USAGE, "only a full backup has a manifest: give --manifest or --since, not both");
+    if (flags->manifest != NULL && flags->base != NULL)
+        return ctl_fail(CTL_USAGE, "only a full backup has a manifest: give --manifest or --base, not both");
     if (flags->manifest != NULL && strcmp(flags->manifest, flags->file == NULL ? "-" : flags->file) == 0)
         return ctl_fail(CTL_USAGE, "the backup and its manifest need different files");
     return check_manifest_path(flags->manifest);
@@ -398,7 +398,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
-                        ctl->flags.since);
+                        ctl->flags.base);
     connect_to_all(&download, json_object_get(cluster, "nodes"));
     download.indexes = json_array();
     download.reader = snapshot_reader_new();
@@ -416,8 +416,8 @@ int ctl_run_backup(struct ctl *ctl)
 {
     json_t *base = NULL, *cluster = NULL;
     int code = check_flags(&ctl->flags);
-    if (code == CTL_OK && ctl->flags.since != NULL)
-        code = manifest_read_full(ctl->flags.since, &base);
+    if (code == CTL_OK && ctl->flags.base != NULL)
+        code = manifest_read_full(ctl->flags.base, &base);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/cluster", &cluster);
     if (code == CTL_OK)

@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/channel.h"
+#include "base/ranges.h"
 #include "client/client.h"
 #include "client/access.h"
 #include "text/flags.h"
@@ -15,7 +16,7 @@
 
 struct jvalue;
 
-enum { CTL_WORDS_MAX = 8 };
+enum { CTL_WORDS_MAX = 1 + DELETE_RANGES_MAX }; /* a channel, and the ranges of one delete */
 
 /* The values of all flags. A command accepts only the flags that its row in ctl_commands lists. */
 struct ctl_flags {
@@ -30,10 +31,10 @@ struct ctl_flags {
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
     bool has_from_seq, has_to_seq, has_after_seq, has_keep;
     bool is_recent, omits_empty, has_slot, has_expected_last_seq, has_limit, has_channel_type;
-    bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
+    bool has_through_index, has_wait, has_watch, has_count, is_following, includes_automatic;
     const char *consistency, *from_uid, *client_msg_no, *encoding;
-    const char *reason, *operator_name, *before, *seqs, *channel;
-    const char *file, *manifest; /* file: NULL is standard output */
+    const char *reason, *operator_name, *before, *channel;
+    const char *file, *manifest, *base; /* file: NULL is standard output */
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     bool is_verbose;
@@ -99,8 +100,8 @@ int ctl_run_node_replace(struct ctl *ctl);
 int ctl_run_node_drain(struct ctl *ctl);
 int ctl_run_node_undrain(struct ctl *ctl);
 int ctl_run_node_remove(struct ctl *ctl);
-int ctl_run_replicas_set(struct ctl *ctl);
-int ctl_run_node_placement(struct ctl *ctl);
+int ctl_run_replica_set_count(struct ctl *ctl);
+int ctl_run_placement_show(struct ctl *ctl);
 int ctl_run_upgrade_finalize(struct ctl *ctl);
 int ctl_run_leader_balance(struct ctl *ctl);
 int ctl_run_backup(struct ctl *ctl);
@@ -110,32 +111,30 @@ int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);
 int ctl_run_health(struct ctl *ctl);
 int ctl_run_node_list(struct ctl *ctl);
-int ctl_run_slots(struct ctl *ctl);
+int ctl_run_slot_list(struct ctl *ctl);
 int ctl_run_leader_transfer(struct ctl *ctl);
 int ctl_run_send(struct ctl *ctl);
 int ctl_run_edit(struct ctl *ctl);
-int ctl_run_channels(struct ctl *ctl);
+int ctl_run_channel_list(struct ctl *ctl);
 int ctl_run_get(struct ctl *ctl);
 int ctl_run_delete(struct ctl *ctl);
 int ctl_run_delete_log_list(struct ctl *ctl);
 int ctl_run_delete_log_show(struct ctl *ctl);
 int ctl_run_certificate_get(struct ctl *ctl);
 int ctl_run_certificate_verify(struct ctl *ctl);
-int ctl_run_certificate_keys(struct ctl *ctl);
+int ctl_run_key_list(struct ctl *ctl);
 int ctl_run_erase_drill(struct ctl *ctl);
 int ctl_run_import(struct ctl *ctl);
 int ctl_run_export(struct ctl *ctl);
-int ctl_run_user_show(struct ctl *ctl);
-int ctl_run_user_export(struct ctl *ctl);
 int ctl_run_erase(struct ctl *ctl);
 int ctl_run_user_unblock(struct ctl *ctl);
 int ctl_run_messages_count(struct ctl *ctl);
 int ctl_run_messages_export(struct ctl *ctl);
 int ctl_run_messages_delete(struct ctl *ctl);
-int ctl_run_replicas(struct ctl *ctl);
+int ctl_run_replica_list(struct ctl *ctl);
 int ctl_run_check(struct ctl *ctl);
-int ctl_run_log_compact(struct ctl *ctl);
-int ctl_run_log_collect(struct ctl *ctl);
+int ctl_run_raft_log_compact(struct ctl *ctl);
+int ctl_run_delete_log_collect(struct ctl *ctl);
 int ctl_run_full_sync(struct ctl *ctl);
 
 /* ---- call.c ---------------------------------------------------------------------------------- */

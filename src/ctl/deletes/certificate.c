@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `certificate get`, `certificate keys` and `certificate verify`. The last one checks a certificate of
+/* The commands `certificate get`, `key list` and `certificate verify`. The last one checks a certificate of
  * erasure without a server. */
 #include "certificate/certificate.h"
 
@@ -44,7 +44,7 @@ static uint64_t count_replicas(const json_t *cluster)
     return MIN(nodes, wanted);
 }
 
-/* Returns the output of `certificate keys -o json`, which the caller frees. */
+/* Returns the output of `key list -o json`, which the caller frees. */
 static json_t *keys_json(const json_t *cluster)
 {
     json_t *keys = json_array();
@@ -73,7 +73,7 @@ static int show_keys(const json_t *root)
     return ctl_write_table_take(table);
 }
 
-int ctl_run_certificate_keys(struct ctl *ctl)
+int ctl_run_key_list(struct ctl *ctl)
 {
     json_t *cluster = NULL;
     int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &cluster);

@@ -131,9 +131,12 @@ static int list_newest(struct ctl *ctl, const char *path)
 static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    const char *const filters[][2] = {
-        {"operator", flags->operator_name},        {"reason", flags->reason}, {"all", flags->is_all ? "true" : NULL},
-        {"channel_prefix", flags->channel_prefix}, {"since", flags->since},   {"until", flags->until}};
+    const char *const filters[][2] = {{"operator", flags->operator_name},
+                                      {"reason", flags->reason},
+                                      {"include_automatic", flags->includes_automatic ? "true" : NULL},
+                                      {"channel_prefix", flags->channel_prefix},
+                                      {"since", flags->since},
+                                      {"until", flags->until}};
     struct buf path = BUF_INIT;
     if (channel != NULL)
         ctl_channel_path(channel, "/deletes", &path);

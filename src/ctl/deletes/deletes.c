@@ -7,7 +7,6 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 #include "text/jwrite.h"
-#include "text/number.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -19,8 +18,7 @@ enum { TRIES_MAX = 3, RETRY_MS = 500 };
 static unsigned forms_used(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + (flags->seqs != NULL) +
-           flags->is_all;
+    return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + flags->is_all;
 }
 
 static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why)
@@ -38,23 +36,6 @@ static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why
     return err;
 }
 
-static enum err append_seqs(const char *text, struct buf *body, struct why *why)
-{
-    jwrite_key(body, "seqs");
-    buf_append_string(body, "[");
-    while (*text != '\0') {
-        size_t len = strcspn(text, ",");
-        uint64_t seq = 0;
-        if (!number_parse(bytes_of(text, len), INT64_MAX, &seq) || seq == 0)
-            return why_set(why, ERR_BAD_RANGE, "'%.40s' in --seqs is not a seq", text);
-        jwrite_comma(body);
-        jwrite_u64(body, seq);
-        text += len + (text[len] == ',');
-    }
-    buf_append_string(body, "]");
-    return OK;
-}
-
 static void append_number_or_time(const struct ctl *ctl, struct buf *body)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -68,8 +49,6 @@ static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
 {
     if (ctl->words_count > 1)
         return append_ranges(ctl, body, why);
-    if (ctl->flags.seqs != NULL)
-        return append_seqs(ctl->flags.seqs, body, why);
     append_number_or_time(ctl, body);
     return OK;
 }
@@ -113,7 +92,7 @@ static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jv
 
 static bool selects_seqs(const struct ctl *ctl)
 {
-    return ctl->words_count > 1 || ctl->flags.seqs != NULL;
+    return ctl->words_count > 1;
 }
 
 /* Deletes the ranges of the dry run. They have only the messages that it has found, so the request also says what the
@@ -197,8 +176,7 @@ int ctl_run_delete(struct ctl *ctl)
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (forms_used(ctl) != 1)
-        return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --seqs, "
-                                   "--keep, --before or --all");
+        return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --keep, --before or --all");
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
     bool is_empty = client_json_count(ranges) == 0;

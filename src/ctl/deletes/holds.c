@@ -75,9 +75,18 @@ static void print_counts(const json_t *counts, struct buf *out)
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
 }
 
+/* A hold may be meant for future channels, so it is no error if it covers none. But more often its filter is wrong. */
+static void warn_if_empty(const json_t *counts)
+{
+    if (jtree_get_u64(counts, "message_count", 0) == 0)
+        ctl_fail(CTL_OK, "warning: the hold covers no message now; check its filter. For the channel 2/sales-1, "
+                         "--channel-type is 2, and --channel-id and --channel-prefix refer to sales-1");
+}
+
 static int show_dry_run(struct ctl *ctl, const json_t *counts)
 {
     struct buf out = BUF_INIT;
+    warn_if_empty(counts);
     if (ctl->is_json)
         return ctl_write_tree(ctl, counts, NULL);
     buf_append_string(&out, "would hold ");
@@ -95,10 +104,12 @@ static int show_set(struct ctl *ctl, const json_t *hold)
     if (ctl->is_json)
         return ctl_write_tree(ctl, hold, NULL);
     buf_printf(&out, "the hold %s is in force for ", jtree_get_text(hold, "name", "?"));
-    if (put_hold(ctl, true, &counts) == CTL_OK)
+    if (put_hold(ctl, true, &counts) == CTL_OK) {
         print_counts(counts, &out);
-    else
+        warn_if_empty(counts);
+    } else {
         print_filter(hold, &out);
+    }
     buf_put_u8(&out, '\n');
     json_decref(counts);
     return ctl_write_take(&out);

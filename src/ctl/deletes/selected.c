@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands that act on messages in all channels. `user show` and `user unblock` concern one sender (`from_uid`).
+/* Commands that act on messages in all channels. `user unblock` concerns one sender (`from_uid`).
  * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
  * are in messages/export.c. */
 #include <stdio.h>
@@ -153,12 +153,6 @@ int ctl_run_messages_count(struct ctl *ctl)
         code = show_counts(ctl, "", counts);
     json_decref(counts);
     return code;
-}
-
-int ctl_run_user_show(struct ctl *ctl)
-{
-    ctl->flags.from_uid = ctl->words[0];
-    return ctl_run_messages_count(ctl);
 }
 
 /* ---- messages delete --------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `export`, `user export` and `messages export`. They write messages as lines of JSON, which `import`
+/* The commands `export` and `messages export`. They write messages as lines of JSON, which `import`
  * can read (docs/reference/import.md).
  * The export of a channel covers every seq, either as a message or as part of a gap. It stops at the last seq that
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
@@ -242,6 +242,8 @@ int ctl_run_export(struct ctl *ctl)
     bool is_one = ctl->words_count == 1;
     if (is_one == ctl->flags.is_all)
         return ctl_fail(CTL_USAGE, "give a channel or --all");
+    if (is_one && (ctl->flags.has_channel_type || ctl->flags.channel_prefix != NULL))
+        return ctl_fail(CTL_USAGE, "--channel-type and --channel-prefix need --all, not a channel");
     if (is_one && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     int code = open_out(&export, ctl);
@@ -254,7 +256,7 @@ int ctl_run_export(struct ctl *ctl)
     return code;
 }
 
-/* ---- user export, messages export ----------------------------------------------------------------------- */
+/* ---- messages export ------------------------------------------------------------------------------------ */
 
 /* The state of an export that the server streams: one message per line, and the totals at the end. If the connection
  * breaks, the export resumes after the last complete line, at any server. */
@@ -387,12 +389,16 @@ static int run_stream(struct export_download *stream)
     return stream->code;
 }
 
-/* Exports the messages that match selector, and frees it. */
-static int export_selected(struct ctl *ctl, json_t *selector)
+int ctl_run_messages_export(struct ctl *ctl)
 {
+    json_t *selector = NULL;
+    int code = ctl_selector(ctl, &selector);
+    if (code != CTL_OK)
+        return code;
+
     struct export_download stream = {.code = CTL_OK};
     jtree_append_take(&stream.selector, selector);
-    int code = open_out(&stream.export, ctl);
+    code = open_out(&stream.export, ctl);
     if (code == CTL_OK)
         code = run_stream(&stream);
     code = close_out(&stream.export, code);
@@ -402,16 +408,4 @@ static int export_selected(struct ctl *ctl, json_t *selector)
     buf_done(&stream.cursor);
     buf_done(&stream.selector);
     return code;
-}
-
-int ctl_run_user_export(struct ctl *ctl)
-{
-    return export_selected(ctl, JTREE_OBJECT({"from_uid", jtree_text(ctl->words[0])}));
-}
-
-int ctl_run_messages_export(struct ctl *ctl)
-{
-    json_t *selector = NULL;
-    int code = ctl_selector(ctl, &selector);
-    return code == CTL_OK ? export_selected(ctl, selector) : code;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `send`, `edit` and `channels`. */
+/* The commands `send`, `edit` and `channel list`. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -249,7 +249,7 @@ static int show_channels(struct ctl *ctl, const char *path)
     return code;
 }
 
-int ctl_run_channels(struct ctl *ctl)
+int ctl_run_channel_list(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;
     buf_append_string(&path, "/v1/channels");

@@ -124,12 +124,12 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
 }
 
-/* Polls until the cluster is healthy. Here --timeout limits the whole wait, and ASK_TIMEOUT_MS each request. */
+/* Polls until the cluster is healthy. --wait limits the whole wait. */
 static int wait_until_healthy(struct ctl *ctl)
 {
     struct client_line line;
     struct buf why = BUF_INIT;
-    uint64_t until_ms = clock_mono_ms() + ctl->flags.timeout_ms;
+    uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     bool is_well = false;
     client_line_start(&line, ctl->flags.is_quiet);
     while (!(is_well = is_healthy(ctl, &why)) && clock_mono_ms() + POLL_MS < until_ms) {
@@ -151,8 +151,10 @@ static int wait_until_healthy(struct ctl *ctl)
 
 int ctl_run_health(struct ctl *ctl)
 {
-    if (!ctl->flags.is_waiting_for_health)
+    if (!ctl->flags.has_wait)
         return ask_all(ctl);
+
+    /* A server that hangs must not use up the time. */
     client_free(ctl->client);
     struct client_access limited = ctl->access;
     if (limited.timeout_ms > ASK_TIMEOUT_MS)

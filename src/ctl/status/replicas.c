@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `replicas`: lists every replica of every slot, as known to the slot leaders. Also has the functions
+/* The command `replica list`: lists every replica of every slot, as known to its leader. Also has the functions
  * for replicas that replicas.h declares. */
 #include <string.h>
 
@@ -124,7 +124,7 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
     rows->count++;
 }
 
-int ctl_run_replicas(struct ctl *ctl)
+int ctl_run_replica_list(struct ctl *ctl)
 {
     static const char *const heads[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
                                         ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};

@@ -6,7 +6,6 @@
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"
-#include "text/times.h"
 
 #include <stdio.h>
 
@@ -178,7 +177,34 @@ static void print_backup(const json_t *cluster, struct buf *out)
     if (json_is_object(full))
         print_age(full, out);
     else
-        buf_append_string(out, "never: run 'lethectl backup' without --since\n");
+        buf_append_string(out, "never: run 'lethectl backup' without --base\n");
+}
+
+/* Counts the nodes whose version has features that the cluster does not use yet. A cluster reports level 0 until it has
+ * stored a level, and then has nothing to finalize. */
+static size_t count_upgraded(const struct overview *overview)
+{
+    uint64_t level = jtree_get_u64(overview->cluster, "feature_level", 0);
+    if (level == 0)
+        return 0;
+
+    size_t count = 0;
+    JTREE_EACH (node, overview->nodes)
+        count += jtree_get_u64(node, "feature_level", 0) > level;
+    return count;
+}
+
+static void print_upgrade(const struct overview *overview, struct buf *out)
+{
+    size_t upgraded = count_upgraded(overview), nodes = json_array_size(overview->nodes);
+    if (upgraded == 0)
+        return;
+
+    if (upgraded < nodes)
+        buf_printf(out, "upgrade   not finalized: the new version runs on %zu of %zu nodes\n", upgraded, nodes);
+    else
+        buf_append_string(out,
+                          "upgrade   not finalized: to enable the new features, run 'lethectl upgrade finalize'\n");
 }
 
 /* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
@@ -318,7 +344,7 @@ static void print_lagging(const struct overview *overview, struct buf *out)
     buf_append_string(out, "\n");
     client_table_print(table, out);
     if (totals->lagging_count > most)
-        buf_printf(out, "and %zu more, see lethectl replicas --lagging\n", totals->lagging_count - most);
+        buf_printf(out, "and %zu more, see lethectl replica list --lagging\n", totals->lagging_count - most);
     client_table_free(table);
 }
 
@@ -339,6 +365,7 @@ static void print_overview(const struct overview *overview, struct buf *out)
     print_list("alarms", overview->alarms_status, overview->alarms, NULL, out);
     print_list("jobs", overview->jobs_status, overview->jobs, "running", out);
     print_overdue(overview, out);
+    print_upgrade(overview, out);
     buf_append_string(out, "\n");
     print_nodes(overview, out);
     print_lagging(overview, out);
@@ -377,6 +404,7 @@ static json_t *overview_json(const struct overview *overview)
                         {"last_backup", member_or_null(overview->cluster, "last_backup")},
                         {"last_full_backup", member_or_null(overview->cluster, "last_full_backup")},
                         {"alarms", member_or_null(overview->alarms, "alarms")},
+                        {"upgrade_finalized", json_boolean(count_upgraded(overview) == 0)},
                         {"overdue", member_or_null(overview->alarms, "overdue")},
                         {"jobs", member_or_null(overview->jobs, "jobs")});
 }
@@ -398,24 +426,10 @@ static int draw(struct ctl *ctl, struct buf *out)
     return code;
 }
 
-/* Reads the interval from the first argument, as in "status --watch 5s". */
-static int read_interval(struct ctl *ctl)
-{
-    if (ctl->words_count == 0)
-        return CTL_OK;
-    if (!times_parse_duration(bytes_of_string(ctl->words[0]), 24 * 3600 * 1000, &ctl->flags.watch_ms) ||
-        ctl->flags.watch_ms < 100)
-        return ctl_fail(CTL_USAGE, "'%s' is not an interval from 100ms to 24h, like 5s or 500ms", ctl->words[0]);
-    ctl->flags.has_watch = true;
-    return CTL_OK;
-}
-
 /* With --watch, returns the exit code of the last refresh. */
 int ctl_run_status(struct ctl *ctl)
 {
-    int code = read_interval(ctl);
-    if (code != CTL_OK)
-        return code;
+    int code = CTL_OK;
     bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
     uint64_t default_count = ctl->flags.has_watch ? UINT64_MAX : 1;
     uint64_t left = ctl->flags.has_count ? ctl->flags.count : default_count;

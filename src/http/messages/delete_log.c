@@ -432,11 +432,11 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
 {
     struct msg_deletes_query *query = &state->query;
     /* A filter may name what only expiries or edits have, such as operator=retention. */
-    bool is_all = query_has(&req->query, "operator") || query_has(&req->query, "reason");
+    bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)
-        err = query_bool(&req->query, "all", &is_all, why);
-    query->only_requested = !is_all;
+        err = query_bool(&req->query, "include_automatic", &includes_automatic, why);
+    query->only_requested = !includes_automatic;
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
     if (err == OK)

@@ -775,8 +775,8 @@ async function progressOfAll(items, idOf, progressOf) {
 function stepsOf(progress) {
   const next = STEPS.findIndex((step) => !progress[step]);
   return el("ol", { class: "steps" }, STEPS.map((step, i) => {
-    if (next < 0 || i < next) return el("li", { class: "done", "aria-label": step }, step);
-    return el("li", { class: i === next ? "next" : "later", "aria-label": "not yet " + step }, step);
+    if (next < 0 || i < next) return el("li", { class: "done" }, step);
+    return el("li", { class: i === next ? "next" : "later" }, "not " + step);
   }));
 }
 
@@ -1060,7 +1060,7 @@ async function channelPart() {
   const [info, page, deletes] = await Promise.all([
     ask(path),
     ask(path + "/messages?limit=20" + (isPlaced ? `&${SEQ_PARAMETERS.get(side)}=${at}` : "")),
-    ask(path + "/deletes?all=true&limit=1000").catch(() => null),
+    ask(path + "/deletes?include_automatic=true&limit=1000").catch(() => null),
   ]);
 
   // The name of a channel that was forgotten must also leave the address.

@@ -224,7 +224,7 @@ static void warn_of_replica_count(const struct node *node)
     if (is_new && count != node->options.replica_count) {
         log_warn("node",
                  "'cluster.replica_count' differs from the number in use: a restore would use it, and 'lethectl "
-                 "replicas set' changes the number now",
+                 "replica set-count' changes the number now",
                  "replicas=%u configured=%" PRIu64, count, node->options.replica_count);
     }
 }

@@ -36,7 +36,7 @@ struct raw_flags {
     FLAG("no-hints", 0, SWITCH, &(options)->ignores_hints, NULL, "keep each client at one target, as behind a proxy (default: send each request to the target that leads its channel)"), \
     FLAG("channel-type", 0, NUMBER, &(options)->channel_type, "N", "type of the channels (default: 2)", .max = 255), \
     FLAG("prefix", 0, TEXT, &(options)->prefix, "TEXT", "prefix of channel ids (default: unique to each run)"), \
-    FLAG("size", 's', NUMBER, &(options)->size, "BYTES", "payload size (default: 128)", .min = 32, .max = 1048576, .is_given = &(raw)->has_size), \
+    FLAG("size", 's', SIZE, &(options)->size, "SIZE", "payload size (default: 128)", .min = 32, .max = 1048576, .is_given = &(raw)->has_size), \
     FLAG("encoding", 0, TEXT, &(raw)->encoding, "utf8|base64", "encoding of payloads in JSON (default: utf8)"), \
     FLAG("batch", 'b', NUMBER, &(options)->batch, "N", "messages per request of batch, ndjson and chat (default: 100; in chat, 1)", .min = 1, .max = 1024, .is_given = &(raw)->has_batch), \
     FLAG("limit", 0, NUMBER, &(options)->page_limit, "N", "messages per page (default: 100; in chat, 50)", .min = 1, .max = 10000, .is_given = &(raw)->has_limit), \
@@ -340,4 +340,5 @@ void bench_options_help(struct buf *out)
     flags_help(rows, ARRAY_LEN(rows), out);
     buf_append_string(out, "\nexit codes: 0 success, 1 requests failed or verification found errors,\n"
                            "2 wrong command line, 3 no target could be reached\n");
+    flags_wrap_help(out);
 }

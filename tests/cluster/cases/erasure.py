@@ -119,7 +119,7 @@ def check_certificates(context, behind, deletes):
     """Gets the certificate of each delete, and checks it with the keys that the nodes report."""
     keys, file_name = (os.path.join(context.directory, name) for name in ("keys", "certificate"))
     with open(keys, "wb") as file:
-        file.write(lethectl(behind, "certificate", "keys"))
+        file.write(lethectl(behind, "key", "list"))
     for gone in deletes:
         with open(file_name, "wb") as file:
             file.write(lethectl(behind, "certificate", "get", gone))

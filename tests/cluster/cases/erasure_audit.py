@@ -86,7 +86,7 @@ def try_again(node):
 def certify(context, nodes, job, *more):
     """Waits for the certificate, and verifies it."""
     text = retry(lambda: lethectl(nodes, "certificate", "get", job["id"]), 180, "the certificate")
-    keys = save(context, "keys", retry(lambda: lethectl(nodes, "certificate", "keys"), 60, "the keys"))
+    keys = save(context, "keys", retry(lambda: lethectl(nodes, "key", "list"), 60, "the keys"))
     lethectl(nodes, "certificate", "verify", save(context, "certificate", text), "--keys", keys, *more)
     expect(ANN not in text and FRIEND not in text, f"the certificate has a name: {text}")
 

@@ -20,14 +20,14 @@ ELECTION_S = 7  # for this long, a slot without a leader makes no node unready
 
 def set_replicas(cluster, count, losses):
     _, out, err = run_program(
-        [LETHECTL, "replicas", "set", count, "--yes"], 3 * PATIENCE, LETHE_SERVER=cluster.servers()
+        [LETHECTL, "replica", "set-count", count, "--yes"], 3 * PATIENCE, LETHE_SERVER=cluster.servers()
     )
     expect(f"survives the loss of {losses}" in out + err, out + err)
     return wait_done(cluster.nodes)
 
 
 def placement_text(node):
-    return run_program([LETHECTL, "node", "placement", "--server", node.address], may_fail=True)[1]
+    return run_program([LETHECTL, "placement", "show", "--server", node.address], may_fail=True)[1]
 
 
 def send(client, node, slot):

@@ -104,7 +104,7 @@ class Story:
     def start(self, node):
         if self.node is not None:
             self.node.stop()
-        node.settings.setdefault("dedup", {})["window_hours"] = 1
+        node.settings.setdefault("dedup", {})["window"] = "1h"
         node.write_config()
         preload = Preload(node)
         preload.clock(self.hours * HOUR)

@@ -56,7 +56,7 @@ def run(context):
     for days in 31, 365, 365:
         pass_days(node, clock, days)
         equal(held_jobs(node), stopped)
-    equal(served(node, "GET", "/v1/deletes?all=true")["deletes"], [])
+    equal(served(node, "GET", "/v1/deletes?include_automatic=true")["deletes"], [])
     equal(served(node, "GET", "/v1/admin/holds")["holds"], [hold])
     equal(served(node, "GET", "/v1/jobs?state=open")["jobs"], [])
     equal(served(node, "GET", "/v1/jobs/" + job)["progress"], 1)

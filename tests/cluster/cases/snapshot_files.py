@@ -76,7 +76,7 @@ def check_manifest(folder, node, backup, other, differential):
         "no manifest",
     )
     served(node, "PUT", "/v1/channels/2/room/messages/2", {"payload": "corrected", "expected_version": 1})
-    code, out, err = ctl(node, "--since", manifest, "--file", newest, "-o", "json")
+    code, out, err = ctl(node, "--base", manifest, "--file", newest, "-o", "json")
     expect(code == 0 and (json.loads(out)["kind"], json.loads(out)["message_count"]) == ("differential", 1), out + err)
     for source in (full, backup):  # an older full backup fits if it has the messages
         _, text = lethed("restore", "--from", source, newest, "--data-dir", folder / "fits", "--yes", code=0)
@@ -100,8 +100,8 @@ def check_manifest(folder, node, backup, other, differential):
         (node, folder / "short", "not the manifest"),
         (node, folder / "cut", "is cut"),
     ):
-        code, _, err = ctl(server, "--since", since, "--file", folder / "refused")
-        expect(code == 1 and text in err and not (folder / "refused").exists(), f"--since {since}: {code} {err}")
+        code, _, err = ctl(server, "--base", since, "--file", folder / "refused")
+        expect(code == 1 and text in err and not (folder / "refused").exists(), f"--base {since}: {code} {err}")
 
 
 def check_standard_output(folder, node):
@@ -200,7 +200,7 @@ def run(context):
     expect(backup.stat().st_mode & 0o777 == 0o600, "others can read the backup")
     for path in (backup, foreign):
         code, _, err = run_program(
-            [LETHECTL, "backup", "--since", backup, "--file", path, "--server", node.address], may_fail=True
+            [LETHECTL, "backup", "--base", backup, "--file", path, "--server", node.address], may_fail=True
         )
         expect(code == 1 and "a restore may need it" in err, f"a differential backup replaces {path}: {err}")
     refuse_bad_sources(folder, node, backup, foreign)

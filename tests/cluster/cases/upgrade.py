@@ -45,7 +45,7 @@ class Supervisor(threading.Thread):
             "--server",
             servers,
             "--wait",
-            "90",
+            "90s",
             "--command",
             f"touch {folder}/stop-$NODE; until [ -e {folder}/done-$NODE ]; do sleep 0.1; done",
         ]

@@ -109,7 +109,9 @@ def test_operator_of_edits(_daemon):
         it.ask("app", "POST", messages, {"payload": "x"}, expect=201)
         for version, more in enumerate(({}, {"operator": "somebody"}), 1):
             it.ask("editor", "PUT", f"{messages}/1", {"payload": "y", "expected_version": version, **more}, expect=200)
-        listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes?all=true", expect=200).json["deletes"]
+        listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes?include_automatic=true", expect=200).json[
+            "deletes"
+        ]
         equal([row["operator"] for row in listed], ["editor"] * 2)
 
 
@@ -555,7 +557,7 @@ def test_load_over_tls(_daemon):
                 LETHE_CACERT=authority,
             ) as load:
                 wait_until(
-                    lambda: "last-" in ctl(daemon, "channels", LETHE_TOKEN=token, LETHE_CACERT=authority).stdout,
+                    lambda: "last-" in ctl(daemon, "channel", "list", LETHE_TOKEN=token, LETHE_CACERT=authority).stdout,
                     60,
                     "the load runs",
                 )

@@ -115,7 +115,7 @@ def test_the_repetitions_of_a_delete_share_a_record(daemon):
     first, second = delete_ids(), delete_ids()
     equal((len(first), len(second)), (4, 2))
     equal(delete_ids() + delete_ids(), [])
-    listed = client.get(f"{path}/deletes?all=true", expect=200).json["deletes"]
+    listed = client.get(f"{path}/deletes?include_automatic=true", expect=200).json["deletes"]
     equal([one["delete_id"] for one in listed], first + second)
 
     again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
@@ -133,7 +133,7 @@ def test_ranges_with_keep_delete_only_the_ranges(daemon):
     noted = client.post(f"{path}/deletes", {"keep": 0, "ranges": []}, expect=200).json
     equal((noted["deleted_count"], noted["ranges"], noted["first_seq"]), (0, [], 4))
     equal(client.get(f"{path}/messages", expect=200).headers["etag"], etag)
-    listed = client.get(f"{path}/deletes?all=true", expect=200).json["deletes"][-1]
+    listed = client.get(f"{path}/deletes?include_automatic=true", expect=200).json["deletes"][-1]
     equal((listed["delete_id"], listed["ranges"], listed["deleted_count"]), (noted["delete_id"], [], 0))
     client.get(f"/v1/deletes/{noted['delete_id']}?wait_for=applied", expect=200)
 
@@ -180,7 +180,7 @@ def test_no_record_displaces_a_requested_delete(_daemon):
             client.ask("PUT", f"{busy}/messages/{seq + 10}", {"payload": "new", "expected_version": 1}, expect=200)
         client.post("/v1/admin/delete-log:collect", {}, expect=200)
         everything, requested = (
-            client.get(f"/v1/deletes?slot=0&all={which}", expect=200).json for which in ("true", "false")
+            client.get(f"/v1/deletes?slot=0&include_automatic={which}", expect=200).json for which in ("true", "false")
         )
         check(everything["floor"] > erased["log_index"], "the limit has not moved the floor")
         equal((len(everything["deletes"]), len(requested["deletes"]), requested["floor"]), (7, 6, 0))

@@ -128,6 +128,8 @@ def test_lethectl_edit(daemon):
     client, room = Client(daemon), (2, "edit-ctl")
     client.fill(room, 1)
     code, out, *err = lethectl(
-        daemon, "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl && lethectl delete-log list --all 2/edit-ctl"
+        daemon,
+        "lethectl edit 2/edit-ctl 1 new && lethectl get 2/edit-ctl"
+        " && lethectl delete-log list --include-automatic 2/edit-ctl",
     )
     check(code == 0 and "new (edited)" in out, out, err)

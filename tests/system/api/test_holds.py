@@ -113,7 +113,7 @@ def test_every_delete_is_refused(_daemon):
         client = Client(daemon)
         client.delete(path + "/messages/1", expect=423)
         equal(client.get(path + "/messages:export", expect=200).body, before)
-        equal(client.get("/v1/deletes?all=true", expect=200).json["deletes"], [])
+        equal(client.get("/v1/deletes?include_automatic=true", expect=200).json["deletes"], [])
         equal(client.send(HELD)["message_seq"], 1501)
 
 
@@ -220,6 +220,14 @@ def test_the_dry_run_of_a_lift_counts_what_is_deleted(_daemon):
             lambda: sum(sizes().values()) <= sum(before.values()) - tried["message_count"], 60, "expiry catches up"
         )
         equal(sizes(), before | {"sales-age": 1, "sales-ttl": 1, "sales-limit": 3})
+
+
+def test_lethectl_warns_of_a_hold_that_covers_nothing(daemon):
+    Client(daemon).send((2, "warned-1"))
+    for prefix, is_empty in (("2/warned-", True), ("warned-", False)):
+        for flags in ("--dry-run", "&& lethectl hold lift warned --reason r --yes"):
+            code, _, err = lethectl(daemon, f"lethectl hold set warned --channel-prefix {prefix} --reason r {flags}")
+            equal((code, "covers no message" in err), (0, is_empty), err)
 
 
 def test_holds_move_with_an_export(_daemon):

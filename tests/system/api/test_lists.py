@@ -48,7 +48,7 @@ def test_recent_channels(daemon):
                 got += [(one["channel_type"], one["channel_id"]) for one in page["channels"]]
                 cursor = page["next_cursor"]
             equal(got, [one for one in wanted if include or one not in empty], (order, include))
-    code, out, err = lethectl(daemon, "lethectl channels --channel-prefix ann/ --recent --no-empty")
+    code, out, err = lethectl(daemon, "lethectl channel list --channel-prefix ann/ --recent --no-empty")
     equal((code, [line.split()[0] for line in out.splitlines()[1:]]), (0, ["%d/%s" % one for one in got]), err)
 
 

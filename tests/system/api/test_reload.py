@@ -157,8 +157,8 @@ def test_reload_of_marks_and_rates(_daemon):
 
 def test_options_that_need_a_restart(_daemon):
     """These options are named in the log and in the configuration, and are not applied."""
-    with Reloaded("dedup: {window_hours: 24}\n") as it:
-        log = it.reload("dedup: {window_hours: 48}\nmetrics: {prefix: other_}\nnode: {zone: rack-9}\n")
+    with Reloaded("dedup: {window: 24h}\n") as it:
+        log = it.reload("dedup: {window: 48h}\nmetrics: {prefix: other_}\nnode: {zone: rack-9}\n")
         equal(re.findall(r"it cannot be reloaded option=(\S+)", log), ["node.zone", "metrics.prefix"])
         check("changed=1 not_reloadable=2" in log, log)
         values = it.values()
@@ -173,8 +173,8 @@ def test_options_that_need_a_restart(_daemon):
             },
         )
         equal(
-            values["dedup.window_hours"],
-            {"key": "dedup.window_hours", "value": "48", "source": "file", "reloadable": True},
+            values["dedup.window"],
+            {"key": "dedup.window", "value": "2d", "source": "file", "reloadable": True},
         )
         check("\nlethe_" in it.client.get("/metrics").body.decode())
         log = it.reload("")  # after undoing the change, no option is waiting for a restart

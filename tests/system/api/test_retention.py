@@ -86,17 +86,20 @@ def test_old_messages_are_deleted(daemon):
     client.ask("PUT", path_of(by_bytes) + "/retention", {"max_bytes": 20}, expect=200)
     until(lambda: seqs(client.page(by_count)), list(range(21, 31)))
     until(lambda: seqs(client.page(by_bytes)), list(range(21, 31)))  # two digits each
-    deletes = client.get(path_of(by_count) + "/deletes?all=true", expect=200).json["deletes"]
+    deletes = client.get(path_of(by_count) + "/deletes?include_automatic=true", expect=200).json["deletes"]
     equal(
         [(d["operator"], d["reason"], d["start_seq"], d["end_seq"]) for d in deletes],
         [("retention", "max_messages", 1, 20)],
     )
-    equal(client.get(path_of(by_bytes) + "/deletes?all=true", expect=200).json["deletes"][0]["reason"], "max_bytes")
+    equal(
+        client.get(path_of(by_bytes) + "/deletes?include_automatic=true", expect=200).json["deletes"][0]["reason"],
+        "max_bytes",
+    )
     for query, is_listed in (
         ("", False),
         ("operator=retention", True),
         ("reason=max_bytes", True),
-        ("operator=retention&all=0", False),
+        ("operator=retention&include_automatic=0", False),
     ):
         listed = client.get(f"/v1/deletes?limit=1000&{query}".rstrip("&"), expect=200).json["deletes"]
         equal(by_bytes[1] in [one["channel_id"] for one in listed], is_listed, query)
@@ -126,7 +129,7 @@ def test_a_message_has_a_ttl(daemon):
     equal(
         {
             (d["operator"], d["reason"])
-            for d in client.get(path_of(channel) + "/deletes?all=true", expect=200).json["deletes"]
+            for d in client.get(path_of(channel) + "/deletes?include_automatic=true", expect=200).json["deletes"]
         },
         {("retention", "ttl")},
     )

@@ -174,9 +174,9 @@ def test_collected_and_forgotten(_daemon):
 
         def is_collected():
             client.post("/v1/admin/delete-log:collect", {}, expect=200)
-            return (log := client.get("/v1/channels/2/old/deletes?all=true", expect=200).json)["floor"] >= log[
-                "deletes"
-            ][-1]["log_index"]
+            return (log := client.get("/v1/channels/2/old/deletes?include_automatic=true", expect=200).json)[
+                "floor"
+            ] >= log["deletes"][-1]["log_index"]
 
         wait_until(is_collected, 60, "the delete log is collected", 0.1)
         _, got = sync(client, items)

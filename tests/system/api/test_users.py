@@ -398,7 +398,7 @@ def test_names_and_payloads_do_not_control_the_terminal(daemon):
         "get 2/users-terminal 1 -o json",
         "get 2/users-terminal 1 --raw",
         "export 2/users-terminal",
-        "user show tty\u202e",
+        "messages count --from-uid tty\u202e",
         "get 2/none\u202e 1",
         "no\u202ecommand",
     ):

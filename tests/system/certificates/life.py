@@ -47,7 +47,7 @@ class Life:
 
     def save_keys(self, name):
         """Saves the keys of this time, and appends them to those of the whole life."""
-        keys = self.ctl("certificate", "keys")
+        keys = self.ctl("key", "list")
         (self.folder / f"keys-{name}.txt").write_text(keys)
         with open(self.folder / "keys.txt", "a") as file:
             file.write(keys)
@@ -64,7 +64,7 @@ class Life:
         self.erase("before-growth", "zoe")
 
     def grow(self):
-        self.ctl("replicas", "set", "3", "--yes")
+        self.ctl("replica", "set-count", "3", "--yes")
         self.cluster.replica_count = 3
         self.cluster.settle()
         self.save_keys("after-growth")

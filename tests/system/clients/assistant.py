@@ -522,7 +522,7 @@ def test_a_conversation_that_is_empty_already_is_deleted_too(site):
     site.node.ask("POST", deletes, {"keep": 0}, expect=200)
 
     user.ask("DELETE", "/conversation/talk")
-    records = site.node.ask("GET", f"{deletes}?all=true", expect=200).json["deletes"]
+    records = site.node.ask("GET", f"{deletes}?include_automatic=true", expect=200).json["deletes"]
     equal([record["deleted_count"] > 0 for record in records], [True, False])
 
 
@@ -542,7 +542,7 @@ def test_the_proof_has_all_that_its_check_needs(site):
     site.say("1", END)
     Page(user).shows("one", "1")
     keys = user.ask("GET", "/keys").body
-    printed = run([LETHECTL, "certificate", "keys", "-s", site.node.address])[1]
+    printed = run([LETHECTL, "key", "list", "-s", site.node.address])[1]
     equal(keys.decode().split(), printed.split("\n", 1)[1].split())
 
     equal(user.erase()["state"], "erased")

@@ -470,7 +470,7 @@ def erase_by_the_guide(user, node_port, folder):
     """The user can check the proof with nothing but its folder."""
     environment = {"PATH": f"{BIN}:{os.environ['PATH']}", "LETHE_SERVER": f"127.0.0.1:{node_port}", "USER_ID": user.id}
     os.symlink(os.path.join(ROOT, "docs"), os.path.join(folder, "docs"))
-    commands = "lethectl certificate keys >keys.txt\n" + blocks_of("team-chat.md", "sh")[0]
+    commands = "lethectl key list >keys.txt\n" + blocks_of("team-chat.md", "sh")[0]
     run(["sh", "-ec", commands], 300, cwd=folder, **environment)
 
     output = run(["sh", "how-to-check.txt"], cwd=os.path.join(folder, f"proof-{user.id}"))[1]

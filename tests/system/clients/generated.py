@@ -71,7 +71,7 @@ def test_both_clients_keep_certificates_valid(daemon):
         retry(lambda: daemon.ask("GET", f"{path}/certificate?wait=20s", expect=200), 180, "the certificate")
 
     keys, saved = pathlib.Path(FOLDER, "keys.txt"), pathlib.Path(FOLDER, "certificate.json")
-    keys.write_text(run([LETHECTL, "certificate", "keys", "--server", daemon.address])[1])
+    keys.write_text(run([LETHECTL, "key", "list", "--server", daemon.address])[1])
     documents = run([os.path.join(FOLDER, "save_certificate"), f"http://{daemon.address}", delete_id, job_id])[1]
     equal(documents.count("\0"), 4)
     for document in documents.split("\0")[:-1]:

@@ -363,7 +363,7 @@ def check_certificate(nodes, call, text, salt=None, *names):
     """An auditor must accept what a client returns."""
     path = pathlib.Path(nodes.directory, f"certificate-{call.name}")
     keys = retry(
-        lambda: run([LETHECTL, "certificate", "keys", "--server", nodes.servers()])[1], 60, "all nodes tell their keys"
+        lambda: run([LETHECTL, "key", "list", "--server", nodes.servers()])[1], 60, "all nodes tell their keys"
     )
     for suffix, content in (("", text), (".salt", f"{salt}\n"), (".keys", keys)):
         pathlib.Path(f"{path}{suffix}").write_text(content, encoding="utf-8")

@@ -32,16 +32,16 @@ def test_replicas(cluster):
     """each of 64 slots has a leader and two followers, which catch up"""
 
     def level():
-        replicas = json.loads(good(cluster, "replicas", "-o", "json"))["replicas"]
+        replicas = json.loads(good(cluster, "replica", "list", "-o", "json"))["replicas"]
         check(len(replicas) == 192, f"{len(replicas)} replicas")
         check(sum(r["role"] == "leader" for r in replicas) == 64, "leaders")
-        return good(cluster, "replicas", "--lagging") == "no replica is lagging\n"
+        return good(cluster, "replica", "list", "--lagging") == "no replica is lagging\n"
 
     retry(level, 60, "all replicas are up to date")
     # With one server given, the other nodes are found.
-    out = good(cluster, "replicas", "--slot", "7", nodes=[2])
+    out = good(cluster, "replica", "list", "--slot", "7", nodes=[2])
     check(len(out.splitlines()) == 4, out)
-    code, _, err = ctl(cluster, "replicas", "--slot", "64")
+    code, _, err = ctl(cluster, "replica", "list", "--slot", "64")
     check(code == 1 and "there is no slot 64" in err, f"{code} {err}")
 
 
@@ -75,13 +75,13 @@ def test_log(cluster):
     good(cluster, "send", "2/ctl-log", "text")
     good(cluster, "delete", "2/ctl-log", "1", "--yes")
     slot = json.loads(good(cluster, "delete-log", "list", "2/ctl-log", "-o", "json"))["deletes"][0]["slot"]
-    code, _, err = ctl(cluster, "log", "compact", "--slot", str(slot))
+    code, _, err = ctl(cluster, "raft-log", "compact", "--slot", str(slot))
     check(code == 6 and "--yes" in err, f"{code} {err}")
-    items = json.loads(good(cluster, "log", "compact", "--slot", str(slot), "--yes", "-o", "json"))["items"]
+    items = json.loads(good(cluster, "raft-log", "compact", "--slot", str(slot), "--yes", "-o", "json"))["items"]
     check(len(items) == 3 and all(i["first_index_after"] > 1 for i in items), str(items))
-    out = good(cluster, "log", "collect", "--slot", str(slot))
+    out = good(cluster, "delete-log", "collect", "--slot", str(slot))
     check(str(slot) in out, out)
-    code, _, err = ctl(cluster, "log", "compact", "--slot", "99", "--yes")
+    code, _, err = ctl(cluster, "raft-log", "compact", "--slot", "99", "--yes")
     check(code == 1 and "400" in err, f"{code} {err}")
 
 
@@ -95,7 +95,7 @@ def test_full_sync(cluster):
     retry(is_taken, 60, "a follower is asked for a full copy")
 
     def level():
-        rows = json.loads(good(cluster, "replicas", "--slot", "3", "-o", "json"))["replicas"]
+        rows = json.loads(good(cluster, "replica", "list", "--slot", "3", "-o", "json"))["replicas"]
         return all(r["state"] == "replicate" and r["lag_count"] == 0 for r in rows) and len(rows) == 3
 
     retry(level, 60, "all replicas are up to date after the full copy")
@@ -162,7 +162,7 @@ def test_leader(cluster):
 
 
 def test_status(cluster):
-    shown = good(cluster, "health", "--exit-when-healthy", "--timeout", "30s", "-o", "json")
+    shown = good(cluster, "health", "--wait=30s", "-o", "json")
     check(json.loads(shown) == {"healthy": True}, shown)
     servers = json.loads(good(cluster, "health", "--ready", "-o", "json"))["servers"]
     check([one["ok"] for one in servers] == [True] * 3, str(servers))
@@ -241,13 +241,13 @@ def test_tail(cluster):
         retry(lambda: set(asked_by(cluster, process)) & set(others), 60, "another node is read")
         code, out, err = ctl(cluster, "status", nodes=[others[0]])
         check(code == 1 and "NOT HEALTHY" in out and f"node {asked[0]}: no answer" in out, f"{code} {out} {err}")
-        code, _, err = ctl(cluster, "health", "--exit-when-healthy", "--timeout", "1s")
+        code, _, err = ctl(cluster, "health", "--wait=1s")
         check(code == 7 and "timed out, not healthy" in err, f"{code} {err}")
     finally:
         process.terminate()
         process.wait()
     cluster.node(asked[0]).start().wait_ready()
-    good(cluster, "health", "--exit-when-healthy", "--timeout", "30s")
+    good(cluster, "health", "--wait=30s")
 
 
 def test_user(cluster):
@@ -269,10 +269,13 @@ def test_user(cluster):
             )
     good(cluster, "import", path)
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
-    check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["message_count"] == count, "message_count")
+    check(
+        json.loads(good(cluster, "messages", "count", "--from-uid", "ann/1", "-o", "json"))["message_count"] == count,
+        "messages",
+    )
     environment = watchable_environment(cluster)
     with subprocess.Popen(
-        [LETHECTL, "user", "export", "ann/1", "--quiet"],
+        [LETHECTL, "messages", "export", "--from-uid", "ann/1", "--quiet"],
         env=environment,
         text=True,
         stdout=subprocess.PIPE,
@@ -286,12 +289,12 @@ def test_user(cluster):
     check(process.returncode == 0, f"export: {process.returncode}")
     check(sorted(int(json.loads(line)["payload"]) for line in lines) == list(range(count)), f"{len(lines)} lines")
 
-    retry(lambda: good(cluster, "user", "show", "ann/1"), 60, "all slots have a leader")
+    retry(lambda: good(cluster, "messages", "count", "--from-uid", "ann/1"), 60, "all slots have a leader")
     erase = ("erase", "ann/1", "--yes", "--reason", "gdpr", "--file", os.path.join(cluster.directory, "ann.json"))
     code, out, err = ctl(cluster, *erase, "--wait=1s")
     check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (delete-\w+)", err)[1]
-    retry(lambda: ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), 60, "no messages are left")
+    retry(lambda: ctl(cluster, "messages", "export", "--from-uid", "ann/1")[:2] == (0, ""), 60, "no messages are left")
     retry(
         lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2],
         60,
@@ -352,10 +355,10 @@ def test_erase_drill(cluster):
 
 def test_certificate(cluster):
     path, keys = os.path.join(cluster.directory, "certificate"), os.path.join(cluster.directory, "keys")
-    for name, text in {path: certificate(cluster), keys: good(cluster, "certificate", "keys")}.items():
+    for name, text in {path: certificate(cluster), keys: good(cluster, "key", "list")}.items():
         with open(name, "w", encoding="utf-8") as file:
             file.write(text)
-    check(len(json.loads(good(cluster, "certificate", "keys", "-o", "json"))["keys"]) == 3, "keys")
+    check(len(json.loads(good(cluster, "key", "list", "-o", "json"))["keys"]) == 3, "keys")
     shown = json.loads(good(cluster, "certificate", "verify", path, "--keys", keys, "-o", "json"))
     check(shown["verdict"] == "valid" and shown["keys_checked"], str(shown))
     check(shown["certificate"]["remains"]["removed_nodes"] == [], str(shown))

@@ -99,7 +99,7 @@ check_bash() {
         ask_bash lethectl --server=host:5001 node re && offers "$temp/offered" replace && offers "$temp/offered" remove &&
         ask_bash lethectl node add --zo && offers "$temp/offered" --zone &&
         ask_bash lethectl delete-log list --op && offers "$temp/offered" --operator &&
-        ask_bash lethectl channels -o js && [ "$(cat "$temp/offered")" = json ] &&
+        ask_bash lethectl channel list -o js && [ "$(cat "$temp/offered")" = json ] &&
         ask_bash lethectl node drain --op && ! offers "$temp/offered" --operator >/dev/null
 }
 
@@ -129,10 +129,17 @@ same_syntax() {
         says "$flag needs a value" "$@" "$flag" && says "did you mean '$flag'?" "$@" "${flag}x=1"
 }
 
+# fits COMMAND...: no line of its help has more than 100 columns
+fits() {
+    "$@" --help >"$temp/help" && ! grep '.\{101\}' "$temp/help"
+}
+
 for line in "--node-name lethed" "--seq-margin lethed restore" "--data-dir lethed dump" \
     "--roles lethed token" "--limit lethectl get" "--clients lethe-bench"; do
     # shellcheck disable=SC2086  # several words
     run "${line#* } has the common syntax of flags" same_syntax $line
+    # shellcheck disable=SC2086  # several words
+    run "the help of ${line#* } fits into 100 columns" fits ${line#* }
 done
 # The last line of make tells a newcomer what to do next.
 make_hints() {

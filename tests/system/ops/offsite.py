@@ -223,7 +223,7 @@ def test_expiry(cluster):
 def test_remove(cluster):
     """a key must go, and a copy may stay"""
     with Site(cluster) as site:
-        site.run("backup", "--expire-days", "36500")
+        site.run("backup", "--expire-after", "36500d")
         (name,) = site.names()
         check("-until-21" in name, name)
         with site.broken("rclone", "*delete*/keys", "exit 1"):

@@ -124,10 +124,9 @@ def test_usage_errors_send_nothing():
             ("rolling-restart",),
             ("rolling-restart", "1"),
             ("rolling-restart", "--command"),
-            ("rolling-restart", "--command", "true", "x"),
             ("rolling-restart", "--command", "true", "--wait", "long"),
             ("rolling-restart", "--command", "true", "--server"),
-            ("rolling-restart", "--command", "true", "--timeout", "1s"),
+            ("rolling-restart", "--command", "true", "--timeout", "1"),
             ("offsite", "list"),
             ("offsite", "list", "--keys"),
         ]
@@ -142,7 +141,7 @@ def test_usage_errors_send_nothing():
                 "backup --recipient r x",
                 "remove",
                 "remove x y",
-                "backup --recipient r --expire-days 0",
+                "backup --recipient r --expire-after 0d",
                 "restore --identity i -- --yes",
                 "restore x -- --yes",
             )
@@ -208,7 +207,7 @@ def test_servers_with_tls():
             code, _, err = ops(
                 "rolling-restart",
                 "--wait",
-                "0",
+                "0s",
                 "--command",
                 'echo "$SERVER" >&2',
                 server=f"https://{first.name}",
@@ -222,7 +221,7 @@ def test_only_the_node_itself_says_that_it_can_stop():
 
     def restart(*answers):
         with Scripted(nodes_at("127.0.0.1:1", "127.0.0.1:2"), *answers) as proxy:
-            return ops("rolling-restart", "--wait", "0", "--command", 'echo "ran $SERVER" >&2', "2", server=proxy.name)
+            return ops("rolling-restart", "--wait", "0s", "--command", 'echo "ran $SERVER" >&2', "2", server=proxy.name)
 
     code, _, err = restart(said_by(1), said_by(1))
     check(code == 1 and "no answer from it" in err and "ran" not in err, f"{code} {err}")
@@ -230,6 +229,25 @@ def test_only_the_node_itself_says_that_it_can_stop():
     check(code == 1 and "not safe to stop" in err and "ran" not in err, f"{code} {err}")
     code, _, err = restart(said_by(1, 412), said_by(2), said_by(2))
     check(code == 0 and err == "ran 127.0.0.1:2\n", f"{code} {err}")
+
+
+def test_rolling_restart_takes_names():
+    """a name means the node that stays, and an unknown one stops the script before any restart"""
+    nodes = [
+        {"id": number, "name": name, "http_address": f"127.0.0.1:{number}", "leaving": number == 3}
+        for number, name in ((1, "db1"), (2, "db2"), (3, "db2"))
+    ]
+
+    def restart(*names):
+        with Scripted((200, {"nodes": nodes}), said_by(2), said_by(2)) as proxy:
+            return ops(
+                "rolling-restart", "--wait", "1m", "--command", 'echo "ran $NODE" >&2', *names, server=proxy.name
+            )
+
+    code, _, err = restart("db2")
+    check(code == 0 and err == "ran 2\n", f"{code} {err}")
+    code, _, err = restart("db2", "db9")
+    check(code == 1 and "has no node db9" in err and "ran" not in err, f"{code} {err}")
 
 
 def test_a_502_is_no_reply():
@@ -281,7 +299,7 @@ def test_rolling_restart_waits_for_the_missing(cluster):
     cluster.sh("kill", "3")
     wait_until(lambda: ask(cluster.port(1), "GET", "/readyz?maintenance=1").status != 200, 60, "node 1 notices it")
     before = get(cluster, 1, "/version")
-    code, out, err = ops("rolling-restart", "--wait", "3", "--command", "echo ran >&2", "1", server=cluster.servers())
+    code, out, err = ops("rolling-restart", "--wait", "3s", "--command", "echo ran >&2", "1", server=cluster.servers())
     check(code == 1 and "not safe to stop after 3 s" in err and "ran" not in err, f"{code} {out} {err}")
     check(get(cluster, 1, "/version") == before, "node 1 was restarted")
     cluster.sh("start", "3")
@@ -340,7 +358,7 @@ def roll(cluster, lethed, *nodes):
     code, out, err = ops(
         "rolling-restart",
         "--wait",
-        "60",
+        "60s",
         "--command",
         f"{SCRIPT} stop $NODE && {SCRIPT} start $NODE",
         *nodes,

@@ -144,10 +144,10 @@ def install_a_node_of_the_readme(site):
         f"""mkdir -p {CLONE}/build
         cd {CLONE}
         lethed --data-dir build/data 2>log &
-        lethectl health --exit-when-healthy --timeout {PATIENCE}s
+        lethectl health --wait={PATIENCE}s
         lethectl send {ROOM} first
         lethectl send 2/room-1 secret --from-uid before
-        lethectl certificate keys >keys.txt
+        lethectl key list >keys.txt
         lethectl erase before --file before.json --keys keys.txt --yes
         kill $!
         wait $!

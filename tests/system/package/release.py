@@ -74,7 +74,7 @@ apt-get -q update && apt-get -q install sudo
 mkdir /srv/project && cd /srv/project && cp /release/{PACKAGES[suite]} /release/{WHEEL} .
 {first_block("docs/guides/install.md", "sh")}
 sudo -u lethe lethed --config /etc/lethe/lethe.yaml &
-lethectl health --exit-when-healthy --timeout 60s
+lethectl health --wait=60s
 {first_block("api/clients/python/README.md", "sh")}
 .venv/bin/python <<'END'
 {first_block("api/clients/python/README.md", "python")}
@@ -92,7 +92,7 @@ def a_crash_resolves(image, suite):
 apt-get -qy install binutils /release/{PACKAGES[suite]} /release/{SYMBOLS[suite]}
 """
     crash = """lethed --data-dir /tmp/data 2>/tmp/log &
-lethectl health --exit-when-healthy --timeout 60s
+lethectl health --wait=60s
 kill -SEGV $! && ! wait $! && cat /tmp/log
 """
     base = f"lethe-base:{suite}"

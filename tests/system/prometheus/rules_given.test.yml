@@ -197,7 +197,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "2 replicas lag behind their leader a"
-              description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replicas --lagging' lists them."
+              description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replica list --lagging' lists them."
               runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
       - eval_time: 65m
         alertname: LetheTooManyDeleteRecords

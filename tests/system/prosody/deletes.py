@@ -146,7 +146,9 @@ def test_the_end_of_an_empty_room_reaches_the_delete_log(site):
         ann.ask(destroy_xml(ROOM))
 
         def counts():
-            return [one["deleted_count"] for one in node.insist("GET", f"{deletes}?all=true").json["deletes"]]
+            return [
+                one["deleted_count"] for one in node.insist("GET", f"{deletes}?include_automatic=true").json["deletes"]
+            ]
 
         wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
 

@@ -118,7 +118,7 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
         equal(len(readable_texts(prosody, "kept")), 100, "the number of Bob's texts")
 
     keys = site.folder / "keys.txt"
-    keys.write_text(site.ctl("certificate", "keys"))
+    keys.write_text(site.ctl("key", "list"))
     archives, sent = erasure_files(prosody, "*.json")
     check("VALID" in site.ctl("certificate", "verify", sent, "--keys", keys, "--from-uid", ANN), "no valid certificate")
     check(

@@ -39,14 +39,12 @@ def use_messages(ctl, name):
         f"send {room} one --from-uid {name}",
         f"send {room} two",
         f"edit {room} 2 three",
-        "channels",
+        "channel list",
         f"get {room}",
         f"tail {room}",
         "changes",
         f"export {room} --file {name}.lines",
         f"import {name}.lines --yes",
-        f"user show {name}",
-        f"user export {name}",
         f"messages count --from-uid {name}",
         f"messages export --from-uid {name}",
         f"delete {room} 2 --yes",
@@ -76,8 +74,8 @@ def use_proof(ctl, cluster, name):
         for node in up
     ]
     for _ in cluster.nodes:  # each run begins at the next node
-        equal(ctl.json("certificate keys", if_down=UNREACHABLE)["keys"], keys)
-    (ctl.proxy.folder / "keys").write_text(ctl("certificate keys", if_down=UNREACHABLE))
+        equal(ctl.json("key list", if_down=UNREACHABLE)["keys"], keys)
+    (ctl.proxy.folder / "keys").write_text(ctl("key list", if_down=UNREACHABLE))
     ctl(f"erase {name} --file {name}.json --keys keys --yes --wait={'300ms' if ctl.down else '60s'}", if_down=NOT_YET)
     if ctl.down is None:  # a purge on all nodes needs all nodes
         ctl(f"certificate verify {name}.json --keys keys")
@@ -104,23 +102,23 @@ def use_jobs(ctl, cluster):
 def use_cluster(ctl, name):
     ctl.soon("status", if_down=REFUSED)
     ctl.soon("alarm list", if_down=UNREACHABLE)
-    ctl(f"health --exit-when-healthy --timeout {'300ms' if ctl.down else '60s'}", if_down=NOT_YET)
+    ctl(f"health --wait={'300ms' if ctl.down else '60s'}", if_down=NOT_YET)
     ctl("alarm clear 2-corrupt", REFUSED)  # it is not raised
     ctl("check --slot 1 --no-wait")
     for line in (
         "health",
-        "slots",
-        "replicas",
+        "slot list",
+        "replica list",
         "node list",
-        "node placement",
+        "placement show",
         "leader balance --dry-run",
-        "log compact --slot 1 --keep 1000 --yes",
-        "log collect --all",
+        "raft-log compact --slot 1 --keep 1000 --yes",
+        "delete-log collect --all",
         f"backup --file {name}.backup",
         f"backup verify {name}.backup",
-        f"backup --since {name}.backup --file {name}.diff",
+        f"backup --base {name}.backup --file {name}.diff",
         f"backup record {name}.diff",
-        "replicas set 3 --dry-run",
+        "replica set-count 3 --dry-run",
         "node drain 2 --dry-run",
     ):
         ctl(line)

@@ -373,7 +373,7 @@ def test_rolling_restart(proxy, cluster):
         [
             os.path.join(ROOT, "scripts", "ops", "rolling-restart"),
             "--wait",
-            "60",
+            "60s",
             "--command",
             'echo "$NODE $SERVER" >&2',
         ],
@@ -385,7 +385,7 @@ def test_rolling_restart(proxy, cluster):
 
 def test_backup_of_spread_slots(proxy, _cluster):
     """A backup finds each slot, although two of three requests reach a node without it. It must be the last test."""
-    for words in ("replicas set 1 --yes", "backup --file spread.backup", "backup verify spread.backup"):
+    for words in ("replica set-count 1 --yes", "backup --file spread.backup", "backup verify spread.backup"):
         code, out, err = proxy.ctl(*words.split())
         check(code == 0, words, code, out, err)
 

@@ -393,7 +393,8 @@ def test_deletes(nodes, browser):
     kill_third(nodes)
     call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
     shows(browser, "#deletes tbody tr", "eve", "node 3 (node down)")
-    check(browser.text("#deletes tbody tr .next") == "applied" and "Download" not in browser.text("#deletes tbody tr"))
+    check(browser.text("#deletes tbody tr .next") == "not applied")
+    check("Download" not in browser.text("#deletes tbody tr"), "a certificate is offered before the purge")
     shows(browser, "#deletes-note", "deletes in the delete log.", "still have 111 deleted messages")
     browser.shot("deletes")
     soon(browser, "the health label shows it", HAS, "#health", "1 node down")
@@ -405,7 +406,7 @@ def test_deletes(nodes, browser):
     shows(browser, "#facts", "2 of 3", "128 of 192", "copies up in the weakest slot")
     browser.run("location.hash = '#deletes'")
     nodes.node(3).start().wait_ready()
-    wait_until(lambda: browser.text("#deletes tbody tr .next") == "purged", 60, "applied on all nodes")
+    wait_until(lambda: browser.text("#deletes tbody tr .next") == "not purged", 60, "applied on all nodes")
 
 
 def test_channels(nodes, browser):

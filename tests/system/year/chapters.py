@@ -181,7 +181,7 @@ def grow_to_five_and_back(life):
     life.auditor.audit()
 
     with life.day("back to three nodes", changes_keys=True):
-        site.as_you("lethectl replicas set 3\nlethectl node drain db2\nlethectl node undrain db2")
+        site.as_you("lethectl replica set-count 3\nlethectl node drain db2\nlethectl node undrain db2")
         for node in site.machines[3:]:
             site.as_you(f"lethectl node remove {node.name}")
             site.nodes.remove(node)
@@ -191,7 +191,7 @@ def grow_to_five_and_back(life):
             file.write(three_nodes)
         site.as_you(
             "for node in db1 db2 db3; do scp lethe.yaml root@$node.example.org:/etc/lethe; done\n"
-            "lethectl certificate keys >keys.txt"
+            "lethectl key list >keys.txt"
         )
 
 

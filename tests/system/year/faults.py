@@ -124,6 +124,6 @@ class Faults:
         self.insist(lambda: ("leader", "transfer", self.random.randrange(SLOTS)))
 
     def upkeep(self):
-        self.insist(lambda: ("log", "compact", "--all", "--keep", 0, "--yes"))
-        self.insist(lambda: ("log", "collect", "--all", "--yes"))
+        self.insist(lambda: ("raft-log", "compact", "--all", "--keep", 0, "--yes"))
+        self.insist(lambda: ("delete-log", "collect", "--all", "--yes"))
         self.insist(lambda: ("check",))

@@ -74,10 +74,9 @@ END_TEST
 
 START_TEST(test_flag_forms)
 {
-    struct load load =
-        load_with(NULL, NULL,
-                  WORDS("--data-dir=x", "--node-name", "7", "--auth-allow-insecure", "--http-listen=0.0.0.0:80",
-                        "--storage-memory-bytes=1GiB", "--dedup-window-hours=2"));
+    struct load load = load_with(NULL, NULL,
+                                 WORDS("--data-dir=x", "--node-name", "7", "--auth-allow-insecure",
+                                       "--http-listen=0.0.0.0:80", "--storage-memory-bytes=1GiB", "--dedup-window=2h"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_str_eq(load.config.data_dir, "x");
     ck_assert_str_eq(load.config.name, "7");
@@ -135,7 +134,7 @@ START_TEST(test_values_out_of_range)
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=8MB")), "a size like 8MiB");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=10")), "a time like 250ms");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=2h")), "from 10ms to 1h");
-    expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window-hours=0")), "from 1 to 8760, not 0");
+    expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window=0s")), "from 1h to 365d, not 0s");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=loud")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--auth-allow-insecure=yes")), "true or false");

@@ -114,6 +114,20 @@ START_TEST(test_node_job)
 }
 END_TEST
 
+START_TEST(test_a_removed_node_still_has_messages)
+{
+    static const char reminder[] = "The disk of the removed node still has messages";
+    struct probe probe = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202},
+                                   {"DELETE /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
+    ck_assert_int_eq(PROBE(&probe, "node", "remove", "3", "--yes"), CTL_OK);
+    ck_assert(probe_told(&probe, reminder));
+    ck_assert_int_eq(PROBE(&probe, "node", "replace", "3", "4@h:11110", "--yes"), CTL_OK);
+    ck_assert(probe_told(&probe, reminder));
+    ck_assert_int_eq(PROBE(&probe, "node", "remove", "3", "--dry-run"), CTL_OK);
+    ck_assert(!probe_told(&probe, reminder));
+}
+END_TEST
+
 START_TEST(test_upgrade_finalize)
 {
     struct probe probe = {.rows = {{"POST /v1/admin/upgrade:finalize", "{\"feature_level\":5}"}}};
@@ -166,6 +180,6 @@ END_TEST
 
 Suite *suite_admin(void)
 {
-    return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job, test_upgrade_finalize,
-                      test_leader_balance, test_alarms);
+    return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job,
+                      test_a_removed_node_still_has_messages, test_upgrade_finalize, test_leader_balance, test_alarms);
 }

@@ -35,7 +35,7 @@ START_TEST(keys_are_those_that_nodes_report)
                                                        "\"nodes\":[{\"id\":1,\"name\":\"db1\","
                                                        "\"report\":{\"certificate_key\":\"" KEY "\"}},{\"id\":2}],"
                                                        "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};
-    ck_assert_int_eq(PROBE(&probe, "certificate", "keys"), CTL_UNREACHABLE);
+    ck_assert_int_eq(PROBE(&probe, "key", "list"), CTL_UNREACHABLE);
     ck_assert(probe_said(&probe, "CLUSTER           REPLICAS  NODE  KEY  "));
     ck_assert(probe_said(&probe, "  NAME\n" CLUSTER "  2         1     " KEY "  db1\n"));
     ck_assert(probe_told(&probe, "node 2 is left out: no answer"));

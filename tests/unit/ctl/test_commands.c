@@ -66,21 +66,25 @@ START_TEST(test_usage)
                                           {"delete", "2/a", NULL},
                                           {"delete", "2/a", "5-4", "--yes"},
                                           {"delete", "2/a", "1-2", "--all"},
-                                          {"slots", "x", NULL},
+                                          {"slot", "list", "x", NULL},
                                           {"leader", "steal", "3", NULL},
                                           {"export", NULL},
                                           {"export", "--all", "--channel-prefix", ""},
+                                          {"export", "2/a", "--channel-prefix", "b"},
+                                          {"export", "2/a", "--channel-type", "3"},
+                                          {"export", "2/a", "-f", "x"},
                                           {"job", "show", "", NULL},
-                                          {"channels", "--server", "", NULL},
-                                          {"channels", "-o", "xml", NULL},
+                                          {"hold", "set", "", "--reason=r"},
+                                          {"channel", "list", "--server", ""},
+                                          {"channel", "list", "-o", "xml"},
                                           {"-q", NULL},
                                           {"-q", "nothing", NULL},
-                                          {"--reason", "channels", NULL},
-                                          {"--nothing", "channels", NULL},
+                                          {"--reason", "channel", "list", NULL},
+                                          {"--nothing", "channel", "list", NULL},
                                           {"-s", NULL},
-                                          {"channels", "--timeout", "0", NULL},
-                                          {"channels", "--timeout", "25h", NULL},
-                                          {"channels", "--token", "a\nb", NULL},
+                                          {"channel", "list", "--timeout", "0"},
+                                          {"channel", "list", "--timeout", "25h"},
+                                          {"channel", "list", "--token", "a\nb"},
                                           {"help", "nothing", NULL}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         ck_assert_msg(run("127.0.0.1:1", WORDS((char *)rows[i][0], (char *)rows[i][1], (char *)rows[i][2],
@@ -101,9 +105,9 @@ START_TEST(test_leading_flags)
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/channels/2/a/messages HTTP/1.1"));
     ck_assert_ptr_nonnull(strstr(script.requests, "\"payload\":\"hi\""));
     ck_assert_ptr_nonnull(strstr(script.requests, "\"u1\""));
-    ck_assert_int_eq(run("127.0.0.1:1", WORDS("-q", "channels")), CTL_UNREACHABLE);
-    ck_assert_int_eq(run("x:y:z", WORDS("-s", "127.0.0.1:1", "channels")), CTL_UNREACHABLE);
-    ck_assert_int_eq(run("127.0.0.1:1", WORDS("-s", "127.0.0.1:1", "channels", "-h")), CTL_OK);
+    ck_assert_int_eq(run("127.0.0.1:1", WORDS("-q", "channel", "list")), CTL_UNREACHABLE);
+    ck_assert_int_eq(run("x:y:z", WORDS("-s", "127.0.0.1:1", "channel", "list")), CTL_UNREACHABLE);
+    ck_assert_int_eq(run("127.0.0.1:1", WORDS("-s", "127.0.0.1:1", "channel", "list", "-h")), CTL_OK);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("node", "--help")), CTL_OK);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("nothing", "--help")), CTL_USAGE);
 }
@@ -173,6 +177,15 @@ START_TEST(test_delete_asks_before_it_sends)
     script = (struct script){.reply = reply, .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "--keep", "5", "--dry-run")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "{\"keep\":5,\"dry_run\":true}"));
+}
+END_TEST
+
+START_TEST(test_delete_takes_many_seqs)
+{
+    struct probe probe = {.rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[],\"deleted_count\":0}"}}};
+    ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "1", "3", "5", "7", "9", "11", "13", "15", "17", "--dry-run"),
+                     CTL_OK);
+    ck_assert(probe_sent(&probe, "{\"start_seq\":17,\"end_seq\":17}]"));
 }
 END_TEST
 
@@ -284,6 +297,7 @@ END_TEST
 Suite *suite_commands(void)
 {
     return UNIT_SUITE("commands", 60, test_usage, test_leading_flags, test_exit_codes, test_health,
-                      test_health_of_several, test_delete_asks_before_it_sends, test_long_deletes_have_several_ids,
-                      test_delete_never_takes_newer_messages, test_import, test_export);
+                      test_health_of_several, test_delete_asks_before_it_sends, test_delete_takes_many_seqs,
+                      test_long_deletes_have_several_ids, test_delete_never_takes_newer_messages, test_import,
+                      test_export);
 }

@@ -31,16 +31,16 @@ static bool has(const char *text, const char *part)
 START_TEST(test_replicas)
 {
     struct probe probe = {.rows = {CLUSTER, SLOTS}};
-    ck_assert_int_eq(PROBE(&probe, "replicas"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "replica", "list"), CTL_OK);
     ck_assert(probe_said(&probe, "   0     1  leader    replicating          90       90    0"));
     ck_assert(probe_said(&probe, "   0     3  follower  down                  -        -    -"));
     ck_assert(probe_said(&probe, "25 % of 2.0 KiB (512 B), 12 s left"));
     ck_assert(probe_said(&probe, "   1     2  leader    no answer"));
     struct probe lagging = {.rows = {CLUSTER, SLOTS}};
-    ck_assert_int_eq(PROBE(&lagging, "replicas", "--lagging", "-o", "json"), CTL_OK);
+    ck_assert_int_eq(PROBE(&lagging, "replica", "list", "--lagging", "-o", "json"), CTL_OK);
     ck_assert(has(lagging.out, "\"node\": 2,") && !has(lagging.out, "\"node\": 1,"));
     struct probe level = {.rows = {CLUSTER, SLOTS}};
-    ck_assert_int_eq(PROBE(&level, "replicas", "--slot", "2"), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&level, "replica", "list", "--slot", "2"), CTL_REFUSED);
     ck_assert(probe_told(&level, "there is no slot 2: the cluster has slots 0 to 1"));
 }
 END_TEST
@@ -79,7 +79,7 @@ START_TEST(test_lines_of_several_pages)
         .rows = {{"GET /v1/channels?limit=1000 ",
                   "{\"channels\":[{\"channel_id\":\"a\"}],\"more\":true,\"next_cursor\":\"N\"}"},
                  {"GET /v1/channels?limit=1000&cursor=N ", "{\"channels\":[{\"channel_id\":\"b\"}]}"}}};
-    ck_assert_int_eq(PROBE(&lines, "channels", "-o", "ndjson"), CTL_OK);
+    ck_assert_int_eq(PROBE(&lines, "channel", "list", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(lines.out, "{\"channel_id\":\"a\"}\n{\"channel_id\":\"b\"}\n");
 }
 END_TEST
@@ -214,7 +214,7 @@ START_TEST(test_plain_words)
                                 "users      2.0 KiB  512 B  ok\n");
     ck_assert_int_eq(PROBE(&probe, "certificate", "get", "3-7"), CTL_REFUSED);
     ck_assert(probe_told(&probe, "node 1 (it is replacing its write-ahead log), node 2 (new_code) (disk\n"));
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "raft-log", "compact", "--all", "--yes"), CTL_OK);
     ck_assert_str_eq(probe.out,
                      "removed 10 entries from the Raft logs of 1 node; skipped logs of node 3 (it is down)\n");
 }
@@ -231,23 +231,23 @@ START_TEST(test_log)
                   "\"held_by\":[2,3]},{\"slot\":1,\"floor_before\":4,\"floor_after\":4,"
                   "\"held_by\":[]}]}"},
                  {"POST /v1/admin/slots/3:full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3"), CTL_NOT_CONFIRMED);
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--yes"), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--through-index", "4", "--yes"), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "log", "collect", "--all", "--force-floor"), CTL_NOT_CONFIRMED);
+    ck_assert_int_eq(PROBE(&probe, "raft-log", "compact", "--slot", "3"), CTL_NOT_CONFIRMED);
+    ck_assert_int_eq(PROBE(&probe, "raft-log", "compact", "--yes"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "raft-log", "compact", "--all", "--through-index", "4", "--yes"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "collect", "--all", "--force-floor"), CTL_NOT_CONFIRMED);
     ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "2"), CTL_NOT_CONFIRMED);
     ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "x/", "--yes"), CTL_USAGE);
     ck_assert_str_eq(probe.requests, "");
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3", "--keep", "7", "--through-index", "8", "--yes"),
-                     CTL_OK);
+    ck_assert_int_eq(
+        PROBE(&probe, "raft-log", "compact", "--slot", "3", "--keep", "7", "--through-index", "8", "--yes"), CTL_OK);
     ck_assert(probe_sent(&probe, "{\"slot\":3,\"keep\":7,\"through_index\":8}"));
     ck_assert(probe_said(&probe, "   3     1        8           9        8  -"));
     probe.rows[0].body = "{\"items\":[{\"slot\":0,\"node\":1,\"skipped_reason\":\"nothing_to_do\"}],"
                          "\"failed\":[{\"slot\":1,\"code\":\"no_leader\"}]}";
-    ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "raft-log", "compact", "--all", "--yes"), CTL_REFUSED);
     ck_assert(probe_said(&probe, "removed 0 entries from the Raft logs\n"));
     ck_assert(probe_told(&probe, "slot 1 has failed: no_leader\n"));
-    ck_assert_int_eq(PROBE(&probe, "log", "collect", "--all"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "delete-log", "collect", "--all"), CTL_OK);
     ck_assert(probe_sent(&probe, "{\"force_floor\":false}"));
     ck_assert(probe_said(&probe, "   0        0            1  2, 3\n"));
     ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "2", "--yes"), CTL_OK);

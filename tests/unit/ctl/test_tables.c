@@ -71,6 +71,42 @@ START_TEST(test_flags_and_commands_fit)
 }
 END_TEST
 
+START_TEST(test_a_letter_has_one_meaning)
+{
+    start();
+    for (size_t i = 0; i < table.count; i++)
+        for (size_t j = 0; j < i; j++)
+            ck_assert_msg(table.rows[i].letter == 0 || table.rows[i].letter != table.rows[j].letter, "--%s and --%s",
+                          table.rows[i].name, table.rows[j].name);
+}
+END_TEST
+
+/* A text for a command or a flag that was renamed would silently give way to the general one. */
+START_TEST(test_own_texts_are_shown)
+{
+    static struct probe probe;
+    for (size_t i = 0; i < ctl_flag_texts_count; i++) {
+        const struct ctl_flag_text *text = &ctl_flag_texts[i];
+        char name[40], line[256];
+        snprintf(name, sizeof(name), "%s", text->command);
+        char *verb = strchr(name, ' ');
+        if (verb != NULL)
+            *verb++ = '\0';
+
+        ck_assert_int_eq(verb != NULL ? PROBE(&probe, "__complete", name, verb, "-")
+                                      : PROBE(&probe, "__complete", name, "-"),
+                         CTL_OK);
+        snprintf(line, sizeof(line), "--%s\t%s\n", text->flag, text->help);
+        ck_assert_msg(probe_said(&probe, line), "%s: %s", text->command, line);
+    }
+
+    ck_assert_int_eq(PROBE(&probe, "help", "send"), CTL_OK);
+    ck_assert(probe_said(&probe, "  sender of the message\n"));
+    ck_assert_int_eq(PROBE(&probe, "help", "man"), CTL_OK);
+    ck_assert(probe_said(&probe, "\nsender of the message\n"));
+}
+END_TEST
+
 static void assert_fits(const char *text)
 {
     for (const char *end; (end = strchr(text, '\n')) != NULL; text = end + 1)
@@ -188,8 +224,8 @@ START_TEST(test_completions_have_all)
             ck_assert_msg(probe_said(&probe, line) == is_taken, "%s: %s", name, line);
         }
     }
-    ck_assert_int_eq(PROBE(&probe, "__complete", "lo"), CTL_OK);
-    ck_assert_str_eq(probe.out, "log\n");
+    ck_assert_int_eq(PROBE(&probe, "__complete", "raf"), CTL_OK);
+    ck_assert_str_eq(probe.out, "raft-log\n");
     ck_assert_int_eq(PROBE(&probe, "__complete", "node", "re"), CTL_OK);
     ck_assert(probe_said(&probe, "replace\t") && probe_said(&probe, "remove\t") && !probe_said(&probe, "add\t"));
     ck_assert_int_eq(PROBE(&probe, "__complete", "delete-log", "list", "-o", ""), CTL_OK);
@@ -200,8 +236,8 @@ END_TEST
 START_TEST(test_completion_after_flags)
 {
     static struct probe probe;
-    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host:5001", "-q", "--timeout=1s", "lo"), CTL_OK);
-    ck_assert_str_eq(probe.out, "log\n");
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host:5001", "-q", "--timeout=1s", "raf"), CTL_OK);
+    ck_assert_str_eq(probe.out, "raft-log\n");
     ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "help", "node", "dr"), CTL_OK);
     ck_assert(probe_said(&probe, "drain\t"));
     ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "node", "add", "--zo"), CTL_OK);
@@ -222,6 +258,11 @@ START_TEST(test_suggestions)
         {"nodes", "list", "unknown command 'nodes'; did you mean 'node'?\n"},
         {"node", "drian", "unknown command 'node drian'; did you mean 'node drain'?\n"},
         {"alarm", "frobnicate", "'alarm' must be followed by one of: list clear"},
+        {"read", NULL, "unknown command 'read'; did you mean 'get'?\n"},
+        {"verify", NULL, "did you mean 'certificate verify' or 'backup verify'?\n"},
+        {"log", "compact", "did you mean 'raft-log' or 'delete-log'?\n"},
+        {"restore", NULL, "did you mean 'lethed restore'?\n"},
+        {"token", "--help", "did you mean 'lethed token'?\n"},
         {"frobnicate", NULL, "unknown command 'frobnicate'; see: lethectl help\n"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -242,6 +283,7 @@ END_TEST
 
 Suite *suite_tables(void)
 {
-    return UNIT_SUITE("tables", 60, test_flags_and_commands_fit, test_help_has_all, test_manual_has_all,
-                      test_completions_have_all, test_completion_after_flags, test_suggestions, test_plurals);
+    return UNIT_SUITE("tables", 60, test_flags_and_commands_fit, test_a_letter_has_one_meaning,
+                      test_own_texts_are_shown, test_help_has_all, test_manual_has_all, test_completions_have_all,
+                      test_completion_after_flags, test_suggestions, test_plurals);
 }

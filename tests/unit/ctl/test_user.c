@@ -11,16 +11,24 @@
 #define JOB "delete-0123456789abcdef"
 #define BEGUN {"POST /v1/messages:delete ", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
 
-START_TEST(test_show_and_unblock)
+START_TEST(test_count_and_unblock)
 {
     struct probe probe = {.rows = {{"POST /v1/messages:count ", "{" COUNTS ",\"blocked\":true}"},
                                    {"DELETE /v1/blocks/a%2Fb ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
-    ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "messages", "count", "--from-uid", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "12 messages of a/b in 3 channels, 4.5 KiB; new messages are refused\n");
-    ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b", "-o", "ndjson"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "messages", "count", "--from-uid", "a/b", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(probe.out, "{" COUNTS ",\"blocked\":true}\n");
     ck_assert_int_eq(PROBE(&probe, "user", "unblock", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "messages of a/b are accepted\n");
+}
+END_TEST
+
+START_TEST(test_a_limit_takes_a_size)
+{
+    struct probe probe = {.rows = {{"PUT /v1/channels/2/a/retention ", "{}"}}};
+    ck_assert_int_eq(PROBE(&probe, "retention", "limit", "2/a", "--max-size", "1GiB", "--yes"), CTL_OK);
+    ck_assert(probe_sent(&probe, "{\"max_bytes\":1073741824}"));
 }
 END_TEST
 
@@ -155,7 +163,7 @@ START_TEST(test_export_continues)
                                    {EXPORT "?cursor=c1 ", "{\"code\":\"no_leader\"}", 503, 1},
                                    {EXPORT "?cursor=c1 ", LINE("two", "c2")},
                                    {EXPORT "?cursor=c2 ", LINE("three", "c3") TOTALS("3")}}};
-    ck_assert_msg(PROBE(&probe, "user", "export", "ann", "--file", path) == CTL_OK, "%s", probe.err);
+    ck_assert_msg(PROBE(&probe, "messages", "export", "--from-uid", "ann", "--file", path) == CTL_OK, "%s", probe.err);
     ck_assert_str_eq(probe.out, "");
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
     ck_assert_str_eq(buf_string(&got), WRITTEN("one") WRITTEN("two") WRITTEN("three"));
@@ -177,27 +185,28 @@ START_TEST(test_export_reports_what_is_missing)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct probe probe = {
             .rows = {{EXPORT " ", LINE("one", "c1")}, {EXPORT "?cursor=c1 ", rows[i].later, rows[i].status}}};
-        int code = PROBE(&probe, "user", "export", "ann", "--timeout", rows[i].code == CTL_UNREACHABLE ? "2s" : "30s");
+        int code = PROBE(&probe, "messages", "export", "--from-uid", "ann", "--timeout",
+                         rows[i].code == CTL_UNREACHABLE ? "2s" : "30s");
         ck_assert_msg(code == rows[i].code, "%zu: %d %s", i, code, probe.err);
         ck_assert_str_eq(probe.out, WRITTEN("one"));
         ck_assert(probe_told(&probe, "the export is incomplete: it has 1 message\n"));
     }
     struct probe none = {.rows = {{EXPORT, NULL}}};
-    ck_assert_int_eq(PROBE(&none, "user", "export", "ann"), CTL_UNREACHABLE);
-    ck_assert_int_eq(PROBE(&none, "user", "export", "ann", "--file", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&none, "messages", "export", "--from-uid", "ann"), CTL_UNREACHABLE);
+    ck_assert_int_eq(PROBE(&none, "messages", "export", "--from-uid", "ann", "--file", "/nonexistent/x"), CTL_LOCAL);
 }
 END_TEST
 
 START_TEST(test_export_to_a_full_disk)
 {
     struct probe probe = {.rows = {{EXPORT " ", LINE("one", "c1") TOTALS("1")}}};
-    ck_assert_int_eq(PROBE(&probe, "user", "export", "ann", "--file", "/dev/full"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "messages", "export", "--from-uid", "ann", "--file", "/dev/full"), CTL_LOCAL);
 }
 END_TEST
 
 Suite *suite_user(void)
 {
-    return UNIT_SUITE("user", 60, test_show_and_unblock, erase_asks_first, erase_continues_its_job,
-                      test_delete_waits_for_nodes, test_delete_with_unknown_outcome, test_export_continues,
-                      test_export_reports_what_is_missing, test_export_to_a_full_disk);
+    return UNIT_SUITE("user", 60, test_count_and_unblock, test_a_limit_takes_a_size, erase_asks_first,
+                      erase_continues_its_job, test_delete_waits_for_nodes, test_delete_with_unknown_outcome,
+                      test_export_continues, test_export_reports_what_is_missing, test_export_to_a_full_disk);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* status, tail, health: output and exit codes. */
+#include "base/check.h"
 #include "probe.h"
 #include "unit_server.h"
 
@@ -90,6 +91,31 @@ START_TEST(test_status)
 }
 END_TEST
 
+START_TEST(test_status_shows_an_open_upgrade)
+{
+#define LEVELS(cluster, first, second)                                                                                 \
+    "{\"feature_level\":" cluster ",\"nodes\":[{\"id\":1,\"feature_level\":" first                                     \
+    "},{\"id\":2,\"feature_level\":" second "}]}"
+    static const struct {
+        const char *cluster;
+        const char *line; /* NULL: none */
+    } rows[] = {{LEVELS("1", "1", "1"), NULL},
+                {LEVELS("0", "1", "1"), NULL},
+                {LEVELS("1", "2", "1"), "upgrade   not finalized: the new version runs on 1 of 2 nodes\n"},
+                {LEVELS("1", "2", "2"), "run 'lethectl upgrade finalize'\n"}};
+#undef LEVELS
+
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct probe probe = {.rows = {{"GET /v1/cluster", rows[i].cluster}, SLOTS}};
+        bool is_open = rows[i].line != NULL;
+        ck_assert_int_eq(PROBE(&probe, "status"), CTL_REFUSED); /* the nodes have sent no reports */
+        ck_assert_msg(is_open ? probe_said(&probe, rows[i].line) : !probe_said(&probe, "upgrade"), "%s", probe.out);
+        ck_assert_int_eq(PROBE(&probe, "status", "-o", "json"), CTL_REFUSED);
+        ck_assert(probe_said(&probe, is_open ? "\"upgrade_finalized\": false" : "\"upgrade_finalized\": true"));
+    }
+}
+END_TEST
+
 START_TEST(test_watch)
 {
     struct probe probe = {.rows = {CLUSTER("1", "0"), SLOTS}};
@@ -97,7 +123,7 @@ START_TEST(test_watch)
     const char *second = strstr(probe.out + 1, "\n\ncluster ");
     ck_assert(second != NULL && strstr(second + 2, "\n\ncluster ") != NULL);
     ck_assert(!probe_said(&probe, "\033")); /* not a terminal */
-    ck_assert_int_eq(PROBE(&probe, "status", "now"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "status", "5s"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "status", "--watch=50ms"), CTL_USAGE);
 }
 END_TEST
@@ -217,27 +243,28 @@ START_TEST(test_exit_when_healthy)
 {
     struct probe probe = {
         .rows = {{"GET /readyz", "{\"code\":\"starting\"}", 503, 2}, READY, CLUSTER("1", "0"), SLOTS}};
-    ck_assert_int_eq(PROBE(&probe, "health", "--exit-when-healthy", "--timeout", "10s"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "health", "--wait=10s"), CTL_OK);
     ck_assert_str_eq(probe.out, "healthy\n");
     ck_assert(probe_told(&probe, "503 starting"));
     struct probe degraded = {.rows = {READY, CLUSTER("1", "1")}};
-    ck_assert_int_eq(PROBE(&degraded, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&degraded, "health", "--wait=400ms"), CTL_NOT_YET);
     ck_assert(probe_told(&degraded, "timed out, not healthy: 1 of 1 slot with a leader, 1 degraded\n"));
     struct probe behind = {.rows = {READY, CLUSTER("1", "0"), DEGRADED}};
-    ck_assert_int_eq(PROBE(&behind, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&behind, "health", "--wait=400ms"), CTL_NOT_YET);
     struct probe unknown = {.rows = {READY, CLUSTER("1", "0"), {"GET /v1/slots ", "{\"slots\":[{\"leader\":0}]}"}}};
-    ck_assert_int_eq(PROBE(&unknown, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&unknown, "health", "--wait=400ms"), CTL_NOT_YET);
     struct probe other = {
         .rows = {READY, {"GET /v1/cluster", "{\"nodes\":[{\"id\":2,\"report\":{\"detail\":\"behind\"}}]}"}}};
-    ck_assert_int_eq(PROBE(&other, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&other, "health", "--wait=400ms"), CTL_NOT_YET);
     ck_assert(probe_told(&other, "not healthy: node 2: behind"));
     struct probe silent = {.rows = {{"GET /readyz", NULL}}};
-    ck_assert_int_eq(PROBE(&silent, "health", "--exit-when-healthy", "--timeout", "300ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&silent, "health", "--wait=300ms"), CTL_NOT_YET);
 }
 END_TEST
 
 Suite *suite_watching(void)
 {
-    return UNIT_SUITE("watching", 60, test_status, test_watch, test_get, test_get_continues, test_tail,
-                      test_tail_streams, test_changes_leave_a_server_that_lacks_slots, test_exit_when_healthy);
+    return UNIT_SUITE("watching", 60, test_status, test_status_shows_an_open_upgrade, test_watch, test_get,
+                      test_get_continues, test_tail, test_tail_streams, test_changes_leave_a_server_that_lacks_slots,
+                      test_exit_when_healthy);
 }

@@ -25,6 +25,7 @@ static enum err parse(struct targets *to, char **argv, const char **words, size_
                                   .min = 1,
                                   .max = 100,
                                   .is_given = &to->has_number},
+                                 FLAG("size", 0, SIZE, &to->number, "SIZE", ""),
                                  {.name = "time", .kind = FLAG_TIME, .target = &to->time_ms, .min = 100},
                                  FLAG("time-zone", 0, TEXT, &to->text, "ZONE", ""),
                                  {.name = "list", .kind = FLAG_LIST, .target = &to->list},
@@ -67,6 +68,10 @@ START_TEST(test_forms)
     ck_assert(!to.is_on);
     ck_assert_int_eq(parse(&to, WORDS("--on=true"), words, &count, NULL), OK);
     ck_assert(to.is_on);
+    ck_assert_int_eq(parse(&to, WORDS("--size=512"), words, &count, NULL), OK);
+    ck_assert_uint_eq(to.number, 512);
+    ck_assert_int_eq(parse(&to, WORDS("--size=3TiB"), words, &count, NULL), OK);
+    ck_assert_uint_eq(to.number, 3ull << 40);
 }
 END_TEST
 
@@ -83,6 +88,9 @@ START_TEST(test_refusals)
                                           {"--text", "", "--text is empty"},
                                           {"--list", "", "--list is empty"},
                                           {"--list", ",", "--list is empty"},
+                                          {"--size", "1GB", "must be a size"},
+                                          {"--size", "GiB", "must be a size"},
+                                          {"--size", "8388608TiB", "must be a size"},
                                           {"--time", "5y", "must be a time"},
                                           {"--time", "99ms", "at least 100 ms"},
                                           {"--maybe", "8s", "write --maybe=8s"},

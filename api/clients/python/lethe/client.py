@@ -443,17 +443,17 @@ class AsyncClient:
         until: Time | None = None,
         operator: str | None = None,
         reason: str | None = None,
-        all: bool | None = None,
+        include_automatic: bool | None = None,
         limit: int | None = None,
     ) -> AsyncStream[DeleteRecord]:
         """Yields the delete log of a channel, of a prefix, or of the cluster.
 
-        all: also expiries and edits. By default, they are listed only with `operator` or `reason`.
+        include_automatic: also expiries and edits. By default, they are listed only with `operator` or `reason`.
         """
         require(channel is None or prefix is None, "give 'channel' or 'prefix', not both")
         path = "/v1/deletes" if channel is None else path_of(channel) + "/deletes"
         filters = filter_members(prefix) | period_members(since, until)
-        filters |= {"operator": operator, "reason": reason, "all": all}
+        filters |= {"operator": operator, "reason": reason, "include_automatic": include_automatic}
         return self._stream(Pages(self._net, path, "deletes", with_name, limit, filters))
 
     # Many channels: these methods take a selector

@@ -342,11 +342,17 @@ export class Client {
 
   /** Yields the delete log of a channel, of a prefix, or of the cluster. */
   deletes(channel?: string, options: DeletesOptions = {}): Stream<DeleteRecord> {
-    only(options, ["prefix", "since", "until", "operator", "reason", "all", "limit"]);
-    const { prefix, operator, reason, all } = options;
+    only(options, ["prefix", "since", "until", "operator", "reason", "includeAutomatic", "limit"]);
+    const { prefix, operator, reason, includeAutomatic } = options;
     demand(channel === undefined || prefix === undefined, "give 'channel' or 'prefix', not both");
     const path = channel === undefined ? "/v1/deletes" : pathOf(channel) + "/deletes";
-    const filters = { ...filterMembers(prefix), ...periodMembers(options), operator, reason, all };
+    const filters = {
+      ...filterMembers(prefix),
+      ...periodMembers(options),
+      operator,
+      reason,
+      include_automatic: includeAutomatic,
+    };
     return this.list(path, "deletes", withName, filters, options);
   }
 

@@ -121,7 +121,7 @@ export interface DeletesOptions extends ListOptions {
   operator?: string;
   reason?: string;
   /** Also expiries and edits. By default, they are listed only with `operator` or `reason`. */
-  all?: boolean;
+  includeAutomatic?: boolean;
 }
 
 export interface JobsOptions extends ListOptions {
