@@ -97,6 +97,19 @@ def test_a_client_that_is_garbage_disturbs_no_other_socket():
     asyncio.run(main())
 
 
+def test_a_loop_ends_quietly_while_an_exchange_connects():
+    async def main(address):
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(lethe.AsyncClient(address).channel("9/hole"), 0.5)
+
+    # The queue of this listener is full, so it drops each attempt to connect.
+    logged = []
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as hole, socket.create_connection(hole.getsockname()):
+        asyncio.run(main(f"127.0.0.1:{hole.getsockname()[1]}"))
+    assert not logged, logged
+
+
 def test_a_cancel_ends_a_long_poll_in_uvloop():
     async def main():
         async with lethe.AsyncClient(SERVER) as client:
@@ -224,6 +237,22 @@ def test_own_http_client():
         asyncio.run(client.channel("9/own"))
     with raises(lethe.Invalid):
         asyncio.run(shared.channel("9/own"))
+
+
+def test_a_shared_http_client_follows_no_hint():
+    """Its requests could not be given up at a frozen leader."""
+
+    def reply(request):
+        hosts.add(node := request.url.host)
+        other = "2" if node == "one" else "1"
+        headers = {"Lethe-Node": "1" if node == "one" else "2", "Lethe-Leader": other, "Lethe-Slot-Count": "1"}
+        return httpx.Response(200, headers=headers, json={})
+
+    hosts = set()
+    client = lethe.Client("one,two", http_client=httpx.Client(transport=httpx.MockTransport(reply)))
+    for _ in range(100):
+        client.request("GET", "/v1/channels/9/shared")
+    assert len(hosts) == 1
 
 
 def test_proxy_variables_are_ignored_and_retries_are_logged():

@@ -19,7 +19,7 @@ from .suite import payloads
 SLOTS = 4
 PREFIX = "9/o"  # of the clients' token; it covers the channel that driver.py reads meanwhile
 ROUTES = ["send", "read", "delete", "send_batch"]  # one for each slot, so that the metrics tell the slots apart
-PROBE = "/readyz?exclude=replicas,draining"
+SEARCH_AFTER = 16  # forwarded requests, after which a client asks its addresses which node they are
 LONG = 2 * PATIENCE  # a timeout that no call may wait for
 
 
@@ -69,67 +69,82 @@ def served(nodes):
     }
 
 
-def count_forwarded(nodes, call, leaders, rounds):
-    """Uses the slots in turn. Returns how many requests came to another node than the leader, and how many in all."""
-    rooms = [room_in(slot, call, "share") for slot in range(SLOTS)]
-    leader_of = dict(zip(ROUTES, leaders))
-    if call.name == "fork":  # the reads of its children
-        leader_of["channel"] = leaders[zlib.crc32(b"other") % SLOTS]
+def one_of_each_language(drivers):
+    return list({call.is_python: call for call in reversed(drivers)}.values())
 
+
+def connect_and_search(nodes, call, rooms):
+    """The leader of the last room must not be node 1, so that its requests are forwarded."""
+    connect(nodes, call, nodes.servers(), is_direct=True)
+    for room in rooms + rooms[-1:] * SEARCH_AFTER:
+        call("channel", room)
+
+
+def count_forwarded(nodes, drivers, leaders, rounds):
+    """Uses the slots in turn. Returns how many requests came to another node than the leader, and how many in all."""
+
+    def use_slots(_nodes, call):
+        rooms = [room_in(slot, call, "share") for slot in range(SLOTS)]
+        for _ in range(rounds):
+            call("send", rooms[0], "a", from_uid="ann")
+            call("history", rooms[1], limit=1)
+            call("delete", rooms[2], 1)
+            call.fill(rooms[3], 1)
+
+    # Forked children read this channel, and so do the calls that are cancelled.
+    leader_of = dict(zip(ROUTES, leaders), channel=leaders[zlib.crc32(b"other") % SLOTS])
     before = served(nodes)
-    for _ in range(rounds):
-        call("send", rooms[0], "a", from_uid="ann")
-        call("history", rooms[1], limit=1)
-        call("delete", rooms[2], 1)
-        call.fill(rooms[3], 1)
+    for_each(use_slots, nodes, drivers)
 
     def counts():
         new = {key: count - before.get(key, 0) for key, count in served(nodes).items() if key[1] in leader_of}
-        is_complete = all(sum(new.get((node.id, route), 0) for node in nodes.nodes) >= rounds for route in ROUTES)
-        return is_complete and new
+        totals = (sum(new.get((node.id, route), 0) for node in nodes.nodes) for route in ROUTES)
+        return min(totals) >= rounds * len(drivers) and new
 
     new = wait_until(counts, PATIENCE, "the nodes have counted all requests")
-    check(call.name != "fork" or any(count for (_, route), count in new.items() if route == "channel"), "no child")
+    has_children = any(call.name == "fork" for call in drivers)
+    check(not has_children or any(count for (_, route), count in new.items() if route == "channel"), "no child")
     return sum(count for (node, route), count in new.items() if node != leader_of[route]), sum(new.values())
 
 
 def test_few_requests_are_forwarded(nodes, drivers):
+    """The clients are counted together. One that ignored hints, or whose children did, would exceed the limit alone."""
+
     def lead(leaders):
-        for slot, node in enumerate(leaders):
-            nodes.lead(slot, nodes.node(node))
+        with concurrent.futures.ThreadPoolExecutor(SLOTS) as pool:
+            list(pool.map(nodes.lead, range(SLOTS), map(nodes.node, leaders)))
         return leaders
 
-    def share(call, leaders, max_rounds):
+    def prepare(_nodes, call):
+        connect_and_search(nodes, call, [room_in(slot, call, "share") for slot in range(SLOTS)])
+        call.fill(room_in(2, call, "share"), 1)
+
+    def share(leaders, rounds, max_rounds):
         forwarded = total = 0
-        for _ in range(0, max_rounds, 30):
-            counts = count_forwarded(nodes, call, leaders, 30)
+        for _ in range(0, max_rounds, rounds):
+            counts = count_forwarded(nodes, drivers, leaders, rounds)
             forwarded, total = forwarded + counts[0], total + counts[1]
             if forwarded < 0.05 * total:
                 break
-        check(forwarded < 0.05 * total, f"{call.name}: {forwarded} of {total} requests were forwarded")
-        return f"{call.name} {forwarded}/{total}"
+        check(forwarded < 0.05 * total, f"{forwarded} of {total} requests were forwarded")
+        return f"{forwarded}/{total}"
 
     leaders = lead([1, 2, 3, 2])
-    for call in drivers:
-        connect(nodes, call, nodes.servers())
-        call.fill(room_in(2, call, "share"), 1)
-        connect(nodes, call, nodes.servers(), is_direct=True)
+    for_each(prepare, nodes, drivers)
 
     # On a busy machine, a new client makes more calls until the nodes have told their ids.
-    first = [share(call, leaders, 300) for call in drivers]
-    leaders = lead([2, 3, 1, 3])
-    moved = [share(call, leaders, 30) for call in drivers]
-    return f"new: {', '.join(first)}; all leaders moved: {', '.join(moved)}"
+    first = share(leaders, 5, 300)
+    return f"after the search: {first}; all leaders moved: {share(lead([2, 3, 1, 3]), 30, 30)}"
 
 
 class Fronts:
-    """A proxy before each node. `seen` has (node id, path, whether with a token) of each request.
+    """A proxy before each node. `seen` has (node id, method, whether with a token) of each request.
 
-    `spoil` gets the node id, the path and a function that forwards, and returns what a fault of `proxied` returns."""
+    `spoil` gets the node id, the method and a function that forwards, and returns what a fault of `proxied` returns."""
 
     def __init__(self, stack, nodes):
         self.seen = []
-        self.spoil = lambda _node, _path, forward: forward()
+        self.spoil = lambda _node, _method, forward: forward()
         self.addresses = [f"127.0.0.1:{stack.enter_context(serving(self.handler_of(one)))}" for one in nodes.nodes]
 
     def handler_of(self, node):
@@ -142,11 +157,17 @@ class Fronts:
                 def forward():
                     reply = node.insist(self.command, self.path, body)
                     hints = {name.title(): value for name, value in reply.headers.items() if "lethe-" in name.lower()}
-                    return reply.status, reply.body, {"Content-Type": reply.type, **hints}
+                    return reply.status, reply.body, {"Content-Type": reply.headers.get("content-type", ""), **hints}
 
-                fronts.seen.append((node.id, self.path, "Authorization" in self.headers))
-                if reply := fronts.spoil(node.id, self.path, forward):
+                fronts.seen.append((node.id, self.command, "Authorization" in self.headers))
+                if reply := fronts.spoil(node.id, self.command, forward):
                     self.reply(*reply)
+
+            def do_OPTIONS(self):
+                if "Access-Control-Request-Method" in self.headers:
+                    super().do_OPTIONS()
+                else:
+                    self.do_GET()
 
             do_POST = do_GET
 
@@ -156,17 +177,21 @@ class Fronts:
         """Makes a call, and returns the nodes that its attempts came to."""
         before = len(self.seen)
         call(*arguments, **options)
-        return [node for node, path, _ in self.seen[before:] if path != PROBE]
+        return [node for node, method, _ in self.seen[before:] if method != "OPTIONS"]
 
     def wait_direct(self, call, room, node):
-        wait_until(lambda: self.visits(call, "channel", room) == [node], PATIENCE, f"a call goes to node {node}")
+        def is_direct():
+            return self.visits(call, "channel", room) == [node]
 
-    def probes(self):
-        return [node for node, path, _ in self.seen if path == PROBE]
+        if not any(is_direct() for _ in range(SEARCH_AFTER + 1)):
+            wait_until(is_direct, PATIENCE, f"a call goes to node {node}")
+
+    def questions(self):
+        return [node for node, method, _ in self.seen if method == "OPTIONS"]
 
 
-def behind_fronts(test):
-    """Runs test(nodes, call, fronts, room) for each client. Node 2 leads the room, and node 3 leads slot 1."""
+def behind_fronts(test, choose=one_of_each_language):
+    """Runs test(nodes, call, fronts, room) for the chosen clients. Node 2 leads the room, and node 3 leads slot 1."""
 
     def run_with(nodes, call):
         with contextlib.ExitStack() as stack:
@@ -175,17 +200,25 @@ def behind_fronts(test):
     def run_all(nodes, drivers):
         nodes.lead(0, nodes.node(2))
         nodes.lead(1, nodes.node(3))
-        for_each(run_with, nodes, drivers)
+        for_each(run_with, nodes, choose(drivers))
 
     return run_all
 
 
+def everywhere_behind_fronts(test):
+    """For the rules that depend on how a place waits and aborts."""
+    return behind_fronts(test, list)
+
+
 @behind_fronts
-def test_one_address_gets_no_other_request(nodes, call, fronts, room):
-    connect(nodes, call, fronts.addresses[:1])
-    for _ in range(5):
-        call("channel", room)
-    equal([node for node, _, _ in fronts.seen], [1] * 6)
+def test_no_question_with_one_address_or_few_requests(nodes, call, fronts, room):
+    """A question to an address that drops all packets would also delay the end of a program in Node."""
+    for addresses, count in ((fronts.addresses, SEARCH_AFTER), (fronts.addresses[:1], SEARCH_AFTER + 4)):
+        connect(nodes, call, addresses)
+        fronts.seen.clear()
+        for _ in range(count):
+            call("channel", room)
+        equal(fronts.seen, [(1, "GET", True)] * count)
 
 
 @behind_fronts
@@ -197,21 +230,21 @@ def test_hostile_hints(nodes, call, fronts, room):
 
     for name, value in itertools.product(("Lethe-Leader", "Lethe-Slot-Count", "Lethe-Node"), values):
 
-        def lie(_node, _path, forward, lies={name: value, "Location": f"http://{stranger}/"}):
+        def lie(_node, _method, forward, lies={name: value, "Location": f"http://{stranger}/"}):
             status, body, headers = forward()
             return status, body, headers | lies
 
         fronts.spoil = lie
         equal(len(fronts.visits(call, "channel", room)), 1, (name, value))
 
-    fronts.spoil = lambda _node, _path, forward: forward()
+    fronts.spoil = lambda _node, _method, forward: forward()
     fronts.wait_direct(call, room, 2)
-    equal([one for one in fronts.seen if one[0] == 3 or one[1:] == (PROBE, True)], [])
+    equal([one for one in fronts.seen if one[0] == 3 or not one[2]], [], "at a stranger, or without the token")
 
 
 @behind_fronts
 def test_ids_that_a_double_confuses_and_a_replaced_node(nodes, call, fronts, room):
-    def rename(_node, _path, forward):
+    def rename(_node, _method, forward):
         status, body, headers = forward()
         return status, body, headers | {name: base + int(headers[name]) for name in names & headers.keys()}
 
@@ -228,48 +261,78 @@ def test_ids_that_a_double_confuses_and_a_replaced_node(nodes, call, fronts, roo
 
 
 @behind_fronts
+def test_no_hint_leads_to_a_balancer(nodes, call, fronts, room):
+    """Another node replies at the second address each time. Even if each is the leader, the next one will not be."""
+
+    def balance(node, _method, forward):
+        status, body, headers = forward()
+        if node == 2:
+            ids.append(ids[-1] + 1)
+        return status, body, headers | {"Lethe-Node": ids[-1] if node == 2 else 1, "Lethe-Leader": ids[-1]}
+
+    connect(nodes, call, fronts.addresses[:2])
+    fronts.wait_direct(call, room, 2)
+    ids, fronts.spoil = [2], balance
+    wait_until(lambda: fronts.visits(call, "channel", room) == [1], PATIENCE, "the address is avoided")
+
+
+@behind_fronts
 def test_a_leader_without_an_address_and_an_address_that_hangs(nodes, call, fronts, room):
     connect(nodes, call, fronts.addresses[::2])
     end = threading.Event()
-    fronts.spoil = lambda node, _path, forward: forward() if node == 1 or end.wait(LONG) else None
+    fronts.spoil = lambda node, _method, forward: forward() if node == 1 or end.wait(LONG) else None
     try:
         begun = time.monotonic()
         equal([fronts.visits(call, "channel", room) for _ in range(30)], [[1]] * 30)
-        wait_until(fronts.probes, PATIENCE, "the other address is asked")
-        equal(set(fronts.probes()), {3})
-        check(len(fronts.probes()) <= 1 + time.monotonic() - begun, "more than one probe in a second")
+        wait_until(fronts.questions, PATIENCE, "the other address is asked")
+        equal(set(fronts.questions()), {3})
+        check(len(fronts.questions()) <= 1 + time.monotonic() - begun, "more than one question in a second")
     finally:
         end.set()
 
 
-@behind_fronts
-def test_a_slow_leader_is_not_given_up(nodes, call, fronts, room):
-    def delay(node, path, forward):
-        if node == 2 and path != PROBE:  # for more checks than a silent node gets
-            wait_until(lambda: fronts.probes().count(2) >= checks + 7, PATIENCE, "the leader is checked")
+def answer(node, leader):
+    return 204, b"", {"Lethe-Node": node, **({"Lethe-Leader": leader, "Lethe-Slot-Count": SLOTS} if leader else {})}
+
+
+@everywhere_behind_fronts
+def test_a_node_that_forwards_and_a_leader_behind_a_queue_are_not_given_up(nodes, call, fronts, room):
+    """At first all nodes name node 3. Then the others name node 2, whose questions wait behind the request."""
+
+    def rounds():
+        return sum(node != 2 for node in fronts.questions())
+
+    def delay(node, method, forward):
+        if method == "OPTIONS" and rounds() <= 3:
+            return answer(node, 3)
+        if node == 2:
+            wait_until(lambda: rounds() >= 8, PATIENCE, "the other nodes are asked")
         return forward()
 
     connect(nodes, call, fronts.addresses)
     fronts.wait_direct(call, room, 2)
-    checks = fronts.probes().count(2)
+    wait_until(lambda: 3 in fronts.questions(), PATIENCE, "the search has ended")
+    fronts.seen.clear()
     fronts.spoil = delay
     equal(fronts.visits(call, "send", room, "a", from_uid="ann"), [2])
+    equal(set(fronts.questions()), {1, 2, 3})
 
 
-@behind_fronts
+@everywhere_behind_fronts
 def test_a_leader_that_is_cut_off_is_given_up(nodes, call, fronts, room):
-    """Such a node holds a request until its time is up, and is not ready."""
+    """Such a node holds a request until its time is up. It names itself as the leader, or none."""
 
-    def cut_off(node, path, forward):
+    def cut_off(node, method, forward):
+        if method == "OPTIONS":
+            return answer(node, own if node == 2 else 3)
         if node != 2:
             return forward()
-        if path == PROBE:
-            return 503, b"", {"Lethe-Node": 2}
         has_waited.append(not end.wait(PATIENCE))
         return None
 
     connect(nodes, call, fronts.addresses)
     fronts.wait_direct(call, room, 2)
+    own = 2 if call.name in ("fork", "node") else None  # so each language meets both
     end, has_waited = threading.Event(), []
     fronts.spoil = cut_off
     try:
@@ -281,7 +344,7 @@ def test_a_leader_that_is_cut_off_is_given_up(nodes, call, fronts, room):
 @behind_fronts
 def test_a_leader_that_refuses(nodes, call, fronts, room):
     def visits_with(code):
-        fronts.spoil = lambda node, _path, forward: refusal(503, code)(forward) if node == 2 else forward()
+        fronts.spoil = lambda node, _method, forward: refusal(503, code)(forward) if node == 2 else forward()
         return fronts.visits(call, "send", room, "a", from_uid="ann")
 
     connect(nodes, call, fronts.addresses, retry_for=0)
@@ -292,14 +355,12 @@ def test_a_leader_that_refuses(nodes, call, fronts, room):
 
     # A pause of the machine can outlast the time for which the node is avoided.
     wait_until(lambda: visits_with("unready") == [1], PATIENCE, "the node is avoided")
-    fronts.spoil = lambda _node, _path, forward: forward()
-    fronts.wait_direct(call, room, 2)
 
 
 @behind_fronts
 def test_a_retry_passes_over_a_silent_leader(nodes, call, fronts, room):
-    def spoil(node, path, forward):
-        if node == 1 and path != PROBE:
+    def spoil(node, method, forward):
+        if node == 1 and method != "OPTIONS":
             return refusal(503, "no_leader")(forward)
         return None if node == 2 else forward()
 
@@ -329,8 +390,8 @@ def send_without_leader(nodes, drivers, purpose, stop, restart):
         return time.monotonic() - begun
 
     nodes.lead(0, nodes.node(2))
+    for_each(lambda _, call: connect_and_search(nodes, call, [room_in(0, call, purpose)]), nodes, drivers)
     for call in drivers:
-        connect(nodes, call, nodes.servers(), is_direct=True)
         wait_direct(nodes, call, room_in(0, call, purpose))
 
     stop()
@@ -349,6 +410,7 @@ def send_without_leader(nodes, drivers, purpose, stop, restart):
 
 
 def test_a_killed_leader_and_the_return_to_it(nodes, drivers):
+    drivers = one_of_each_language(drivers)
     note = send_without_leader(nodes, drivers, "killed", nodes.node(2).kill, nodes.node(2).start)
     nodes.lead(0, nodes.node(2))
     for call in drivers:

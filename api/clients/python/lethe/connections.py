@@ -17,18 +17,23 @@ import os
 import socket
 import ssl
 import threading
+import time
 import weakref
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Any, Protocol
 
 import httpx
 
 from .errors import require
+from .leaders import TICK, WATCH_AFTER
 from .waiting import BlockingWaiter, Pending, Stop, Waiter, finish
 
 MAX_IDLE = 16  # connections to each node
+CONNECT_TIME = 1.5  # seconds for a blocking exchange that is watched, because it has no socket to shut down yet
 
 HttpClient = Any  # an httpx.Client for BlockingPool, and an httpx.AsyncClient for Pool
+Look = Callable[[], Awaitable[bool]]  # is called at each TICK of an exchange, and returns True to give it up
+GIVEN_UP = "the node has been replaced as the leader"
 
 
 class Reader(Protocol):
@@ -53,7 +58,7 @@ def shut_down(connected: socket.socket) -> None:
 class Exchange:
     """One request and its reply. `abort` can be called from any thread."""
 
-    def __init__(self, server: str, request: Mapping[str, object], reader: Reader | None) -> None:
+    def __init__(self, server: str, request: dict[str, Any], reader: Reader | None) -> None:
         self.server = server
         self.request = request  # the arguments of httpx's `stream`
         self.reader = reader
@@ -141,10 +146,11 @@ class Pool:
         require(is_valid, f"'http_client' must be an httpx.{self.http_class.__name__}, or a function that returns one")
         self.tls = tls
         self.http_client = http_client
+        self.is_shared = isinstance(http_client, self.http_class)  # its exchanges cannot be aborted
         self.first_pid = os.getpid()
         self.first_owner: Owner | None = None
         self.idle: dict[Owner, Idle] = {}
-        self.tasks: set[asyncio.Task[None]] = set()
+        self.tasks: set[Pending] = set()
 
     def owner(self) -> Owner:
         return os.getpid(), asyncio.get_running_loop()
@@ -169,30 +175,38 @@ class Pool:
         require(self.owner() == self.first_owner, detail)
         return Connection(self.http_client, is_ours=False)
 
-    async def run(self, exchange: Exchange, stop: Stop | None) -> None:
+    async def run(self, exchange: Exchange, stop: Stop | None, look: Look | None) -> None:
         """Raises the errors of httpx, or Stopped."""
         pending = await self.start(exchange)
         try:
-            await self.waiter.wait(stop, pending)
+            await self.waiter.wait(stop, pending, WATCH_AFTER if look else None)
+            while look and not pending.done():
+                if await look():
+                    raise httpx.ReadError(GIVEN_UP)
+                await self.waiter.wait(stop, pending, TICK)
         finally:
             exchange.abort()  # does nothing if the exchange has ended
-        pending.result()
+        if error := pending.result():
+            raise error
 
     async def start(self, exchange: Exchange) -> Pending:
-        """Begins the exchange, and does not wait for it."""
+        """Begins the exchange, and does not wait for it. The result is its error, or None."""
         idle = self.own_idle()
         if idle.closer is None:
             idle.closer = self.close_with_loop(idle)
             await anext(idle.closer)
-        task = asyncio.create_task(self.perform(exchange, idle))
+        task = asyncio.create_task(self.error_of(exchange, idle))
         self.tasks.add(task)
-        task.add_done_callback(self.forget)
+        task.add_done_callback(self.tasks.discard)
         return task
 
-    def forget(self, task: asyncio.Task[None]) -> None:
-        self.tasks.discard(task)
-        if not task.cancelled():
-            task.exception()  # the error of an aborted exchange is expected, so asyncio need not log it
+    async def error_of(self, exchange: Exchange, idle: Idle) -> Exception | None:
+        """A task must not raise: httpx can turn the cancel at the end of a loop into an error, which asyncio logs."""
+        try:
+            await self.perform(exchange, idle)
+        except Exception as error:
+            return error
+        return None
 
     async def close_with_loop(self, idle: Idle) -> AsyncGenerator[None, None]:
         """asyncio closes a suspended generator before its loop ends, and when it is garbage."""
@@ -236,6 +250,37 @@ class Pool:
             await self.close_idle(idle)
 
 
+class Watcher:
+    """One thread of a process looks at all blocking exchanges that are watched. It ends when there are none."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.looks: dict[Exchange, Look] = {}
+        self.thread: threading.Thread | None = None
+
+    def add(self, exchange: Exchange, look: Look) -> None:
+        with self.lock, contextlib.suppress(RuntimeError):  # no thread can start, as in an `atexit` function
+            self.looks[exchange] = look
+            if not (self.thread and self.thread.is_alive()):
+                self.thread = threading.Thread(target=self.work, name="lethe", daemon=True)
+                self.thread.start()
+
+    def work(self) -> None:
+        while True:
+            time.sleep(TICK)
+            with self.lock:
+                if not (looks := self.looks.copy()):
+                    self.thread = None
+                    return
+
+            for exchange, look in looks.items():
+                if finish(look()):
+                    exchange.abort()
+
+
+watchers: dict[int, Watcher] = {}  # by process: a child has neither the thread nor the exchanges of its parent
+
+
 class BlockingPool(Pool):
     """Runs an exchange in the caller's thread, or in a new one if the caller must be able to stop at once."""
 
@@ -245,21 +290,37 @@ class BlockingPool(Pool):
     def owner(self) -> Owner:
         return os.getpid(), None
 
-    async def run(self, exchange: Exchange, stop: Stop | None) -> None:
-        if stop is None:
-            await self.perform(exchange, self.own_idle())
+    async def run(self, exchange: Exchange, stop: Stop | None, look: Look | None) -> None:
+        if stop:
+            await super().run(exchange, stop, look)
+        elif look:
+            await self.perform_watched(exchange, look)
         else:
-            await super().run(exchange, stop)
+            await self.perform(exchange, self.own_idle())
+
+    async def perform_watched(self, exchange: Exchange, look: Look) -> None:
+        timeout = exchange.request["timeout"]
+        timeout.connect = min(timeout.connect, CONNECT_TIME)
+
+        watcher = watchers.get(os.getpid()) or watchers.setdefault(os.getpid(), Watcher())
+        try:
+            watcher.add(exchange, look)
+            await self.perform(exchange, self.own_idle())
+        finally:
+            watcher.looks.pop(exchange, None)
+        if exchange.is_aborted:  # the reply may be incomplete
+            raise httpx.ReadError(GIVEN_UP)
 
     async def start(self, exchange: Exchange) -> Pending:
-        done: concurrent.futures.Future[None] = concurrent.futures.Future()
+        done: concurrent.futures.Future[BaseException | None] = concurrent.futures.Future()
 
         def work() -> None:
             try:
                 finish(self.perform(exchange, self.own_idle()))
-                done.set_result(None)
             except BaseException as error:
-                done.set_exception(error)
+                done.set_result(error)
+            else:
+                done.set_result(None)
 
         try:
             threading.Thread(target=contextvars.copy_context().run, args=(work,), name="lethe", daemon=True).start()

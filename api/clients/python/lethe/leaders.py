@@ -11,33 +11,36 @@ import time
 import urllib.parse
 import zlib
 from collections.abc import Mapping
+from typing import NamedTuple
 
+CHANNEL_PATH = re.compile(r"/v1/channels/\d+/([\w.~%!*'()-]+)(?=[/?]|$)", re.ASCII)
 MAX_SLOTS = 4096
 LIMITS = ("busy", "queue_full", "disk_full")  # a node that refuses with one of these works, and no other could help
 MIN_AVOID = 2  # seconds for which no hint leads to a node that has failed
 AVOID_FACTOR = 10  # and this many times as long as the failure took, so that a node that hangs costs little
 MAX_AVOID = 60
 SILENT_TIME = 5  # seconds for which retries pass over a node that was silent: longer than an election
+SEARCH_AFTER = 16  # forwarded requests; a client that makes fewer would gain nothing from a search
 FIRST_SEARCH_PAUSE = 0.5  # seconds before an address is asked again which node it is
 MAX_SEARCH_PAUSE = 30  # while it does not answer
-TICK = 0.3  # seconds between two looks of a Watch
-MAX_MISSES = 3  # a Watch then ends after 1.5 seconds, when the nodes begin to replace a silent leader
+WATCH_AFTER = 0.85  # seconds for which an attempt at a leader waits before any node is asked
+TICK = 0.3  # seconds between two looks at such an attempt
+ANSWER_TIME = 0.5  # seconds in which a node that works replies to something
 
 
 @dataclasses.dataclass
 class Address:
     id: str | None = None  # of the node that has last replied here; None again after an attempt without a reply
-    replies: int = 0
+    replied_at: float = -math.inf
     avoided_until: float = -math.inf
     silent_until: float = -math.inf
     searched_at: float = -math.inf
     search_pause: float = FIRST_SEARCH_PAUSE
-    checked_at: float = -math.inf
 
 
 def hash_of(path: str) -> int | None:
     """Returns the CRC-32 of the channel id in a path, or None if it has none."""
-    found = re.match(r"/v1/channels/\d+/([\w.~%!*'()-]+)(?:[/?]|$)", path, re.ASCII)
+    found = CHANNEL_PATH.match(path)
     return zlib.crc32(urllib.parse.unquote_to_bytes(found[1])) if found else None
 
 
@@ -50,14 +53,24 @@ class Leaders:
     def __init__(self, count: int) -> None:
         self.addresses = [Address() for _ in range(count)]
         self.slots: list[str | None] = [None]  # the id of each slot's leader
+        self.forwarded = 0  # requests whose leader had no address
+        self.inquiries: dict[tuple[int, int], Inquiry] = {}  # by node and slot
+
+    def identify(self, node: int, status: int, headers: Mapping[str, str]) -> bool:
+        """Takes any reply, and returns whether it is from a node that works."""
+        if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
+            return False
+
+        address, now = self.addresses[node], time.monotonic()
+        if address.id not in (None, node_id):  # behind a balancer this happens again and again, and hints are useless
+            address.avoided_until = max(address.avoided_until, now + MIN_AVOID)
+        address.id, address.replied_at = node_id, now
+        return True
 
     def learn(self, node: int, path: str, status: int, headers: Mapping[str, str]) -> None:
-        """Takes any reply. A failure is no sign that the node works."""
-        if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
+        """Takes the reply to a request of the caller."""
+        if not self.identify(node, status, headers):
             return
-        address = self.addresses[node]
-        address.id = node_id
-        address.replies += 1
 
         crc, leader = hash_of(path), digits_in(headers, "Lethe-Leader")
         count = int(digits_in(headers, "Lethe-Slot-Count") or 0)
@@ -84,7 +97,9 @@ class Leaders:
         for node, address in enumerate(self.addresses):
             if address.id == leader:
                 return (home if time.monotonic() < address.avoided_until else node), []
-        return home, self.search(home)
+
+        self.forwarded += 1
+        return home, self.search(home) if self.forwarded >= SEARCH_AFTER else []
 
     def search(self, home: int) -> list[int]:
         """The pauses of an address that answers double without end, because the leader may not be among them."""
@@ -115,35 +130,68 @@ class Leaders:
         return next(usable, turn[0])
 
 
-class Watch:
-    """Tells a leader that is gone from one that is slow, while an attempt waits for it.
+class Answer(NamedTuple):
+    leader: str | None = None
+    asked_at: float = -math.inf
 
-    A slow node still passes a check; one that is frozen, or cut off from the others, does not. That counts only while
-    other nodes reply, because otherwise the cause may be the client's own network.
+
+class Inquiry:
+    """The questions about one slot while attempts wait at one node, and the last answers. The attempts share it."""
+
+    def __init__(self, node: int) -> None:
+        self.node = node
+        self.begun_at = time.monotonic()
+        self.asked_at = -math.inf
+        self.turn = 0
+        self.own = self.other = Answer()
+
+    def take(self, node: int, answer: Answer) -> None:
+        if node == self.node and answer.asked_at > self.own.asked_at:
+            self.own = answer
+        elif node != self.node and answer.asked_at > self.other.asked_at:
+            self.other = answer
+
+
+class Watch:
+    """Finds out whether the node at which an attempt waits has been replaced as the leader.
+
+    Silence alone proves nothing, because requests can wait in a queue of the client. Another node must name another
+    leader. Even then the attempt goes on if its node knows of the change, because it then forwards the request.
     """
 
-    def __init__(self, leaders: Leaders, node: int) -> None:
-        self.addresses = leaders.addresses
-        self.node = node
-        self.replies: list[int] | None = None  # of each node, at the last tick
-        self.misses = 0
+    def __init__(self, leaders: Leaders, node: int, home: int, path: str) -> None:
+        self.leaders, self.node, self.home, self.path = leaders, node, home, path
+        self.id = leaders.addresses[node].id
+        self.begun_at = time.monotonic()
 
-    @property
-    def is_gone(self) -> bool:
-        return self.misses >= MAX_MISSES
-
-    def tick(self) -> list[int]:
-        """Returns the nodes to check. Attempts that wait at the same time share their checks."""
-        before, self.replies = self.replies, [address.replies for address in self.addresses]
-        is_silent = before is not None and before[self.node] == self.replies[self.node]
-        if not is_silent:
-            self.misses = 0
-        elif before != self.replies:
-            self.misses += 1
-
+    def inquiry(self) -> Inquiry | None:
+        """Returns None while the attempt is young."""
         now = time.monotonic()
-        wanted = range(len(self.addresses)) if is_silent else [self.node]
-        nodes = [node for node in wanted if now - self.addresses[node].checked_at >= TICK / 2]
-        for node in nodes:
-            self.addresses[node].checked_at = now
-        return nodes
+        if now < self.begun_at + WATCH_AFTER:
+            return None
+
+        key = self.node, (hash_of(self.path) or 0) % len(self.leaders.slots)
+        inquiry = self.leaders.inquiries.get(key)
+        if inquiry is None or inquiry.asked_at < self.begun_at:
+            inquiry = self.leaders.inquiries[key] = Inquiry(self.node)
+        return inquiry
+
+    def is_replaced(self, inquiry: Inquiry) -> bool:
+        own, other = inquiry.own, inquiry.other
+        if other.asked_at < self.begun_at or other.leader in (None, self.id):
+            return False
+        if own.asked_at >= other.asked_at:
+            return own.leader in (None, self.id)  # it is cut off
+
+        heard_at = max(self.leaders.addresses[self.node].replied_at, inquiry.begun_at)
+        return time.monotonic() >= heard_at + ANSWER_TIME  # it is frozen
+
+    def nodes_to_ask(self, inquiry: Inquiry) -> list[int]:
+        """Returns the attempt's node and the next other one, or none if another attempt has just asked."""
+        now, count = time.monotonic(), len(self.leaders.addresses)
+        if now < inquiry.asked_at + 0.9 * TICK:  # a timer can be early
+            return []
+
+        others = [node % count for node in range(self.home, self.home + count) if node % count != self.node]
+        inquiry.asked_at, inquiry.turn = now, inquiry.turn + 1
+        return [self.node, others[(inquiry.turn - 1) % len(others)]]

@@ -14,15 +14,14 @@ import httpx
 
 from .connections import Exchange, HttpClient, Pool
 from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
-from .leaders import TICK, Leaders, Watch
+from .leaders import CHANNEL_PATH, Answer, Inquiry, Leaders, Watch, digits_in
 from .parameters import given, seconds
 from .payloads import Json, from_json, to_json
 from .waiting import Pending, Stop
 
 MAX_WAIT = 20  # seconds for which a node is asked to hold one request
 SCAN_TIME = 60  # seconds for which a node may be silent while it reads many channels
-PROBE = "/readyz?exclude=replicas,draining"  # fails at a node that is cut off, but not during an election
-PROBE_TIME = 2  # seconds for which a node may be silent in a probe
+QUESTION_TIME = 2  # seconds for which a node may be silent when it is asked for its id and a leader
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
 MAYBE_APPLIED = (408, 500, 502, 504)
@@ -224,51 +223,48 @@ class Transport:
             node = attempts.node
 
     async def first_node(self, request: Request, attempts: Attempts) -> int:
-        """A request that may wait stays at the home node, because a Watch would check its leader all the time."""
-        if request.wait > 0 or request.silence > 0 or not attempts.may_follow_hint():
+        """A request that may wait stays at the home node, because a Watch would ask about its leader all the time."""
+        if request.wait > 0 or request.silence > 0 or not attempts.may_follow_hint() or self.pool.is_shared:
             return attempts.node
         node, unknown = self.leaders.route(request.path, attempts.node)
-        await self.probe(unknown)
+        await self.ask(unknown, request.path)
         return node
 
-    async def probe(self, nodes: list[int]) -> None:
-        """Asks the nodes who they are and whether they work, without the token. No call waits for the replies."""
+    async def ask(self, nodes: list[int], path: str, inquiry: Inquiry | None = None) -> None:
+        """Asks the nodes who they are, and who leads the channel in the path. No call waits for the answers."""
+        if not nodes or not (channel := CHANNEL_PATH.match(path)):
+            return
+        asked_at = time.monotonic()
 
-        def learn(node: int, exchange: Exchange, pending: Pending) -> None:
-            if not pending.cancelled() and not pending.exception():  # a failure shows as the lack of a reply
-                self.leaders.learn(node, PROBE, exchange.response.status_code, exchange.response.headers)
+        def take(node: int, exchange: Exchange, pending: Pending) -> None:
+            if pending.cancelled() or pending.result():  # a failure shows as the lack of an answer
+                return
+            status, headers = exchange.response.status_code, exchange.response.headers
+            if self.leaders.identify(node, status, headers) and inquiry:
+                inquiry.take(node, Answer(digits_in(headers, "Lethe-Leader"), asked_at))
 
         for node in nodes:
             server = self.servers[node]
-            arguments = {"method": "GET", "url": server + PROBE, "timeout": PROBE_TIME, "follow_redirects": False}
+            arguments = self.arguments_of(Request("OPTIONS", channel[0]), server, None) | {"timeout": QUESTION_TIME}
             exchange = Exchange(server, arguments, None)
-            (await self.pool.start(exchange)).add_done_callback(functools.partial(learn, node, exchange))
+            (await self.pool.start(exchange)).add_done_callback(functools.partial(take, node, exchange))
 
-    async def run_watched(self, node: int, exchange: Exchange, stop: Stop | None) -> None:
-        """Runs an exchange with a leader, and gives it up if that is gone. The home node then finds the next one."""
-        watch = Watch(self.leaders, node)
-        pending = await self.pool.start(exchange)
-        try:
-            await self.waiter.wait(stop, pending, TICK)
-            while not pending.done():
-                nodes = watch.tick()
-                if watch.is_gone:
-                    raise Failed(problem_of("no_reply", f"{exchange.server}: the leader is gone"), is_unknown=True)
-                await self.probe(nodes)
-                await self.waiter.wait(stop, pending, TICK)
-        finally:
-            exchange.abort()
-        pending.result()
+    async def look(self, watch: Watch) -> bool:
+        """Returns whether to give up an attempt at a leader. The home node then finds the next one."""
+        if not (inquiry := watch.inquiry()):
+            return False
+        if watch.is_replaced(inquiry):
+            return True
+        await self.ask(watch.nodes_to_ask(inquiry), watch.path, inquiry)
+        return False
 
     async def attempt(self, node: int, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
         server = self.servers[node]
         lines = Lines(request.is_last_line) if request.is_last_line else None
         exchange = Exchange(server, self.arguments_of(request, server, content), lines)
+        watch = None if node == attempts.node else Watch(self.leaders, node, attempts.node, request.path)
         try:
-            if node == attempts.node:
-                await self.pool.run(exchange, attempts.stop)
-            else:
-                await self.run_watched(node, exchange, attempts.stop)
+            await self.pool.run(exchange, attempts.stop, functools.partial(self.look, watch) if watch else None)
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
             raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
         except (httpx.RequestError, ssl.SSLError) as error:

@@ -4,6 +4,7 @@
 // A node is the index of its address, so no reply can add one. Ids are text, because a number cannot hold all of them.
 import { now } from "./waiting.js";
 
+export const CHANNEL_PATH = /^\/v1\/channels\/\d+\/([\w.~%!*'()-]+)(?=[/?]|$)/;
 const MAX_SLOTS = 4096;
 /** A node that refuses with one of these works, and no other could help. */
 const LIMITS = ["busy", "queue_full", "disk_full"];
@@ -14,29 +15,32 @@ const AVOID_FACTOR = 10;
 const MAX_AVOID = 60_000;
 /** How long retries pass over a node that was silent: longer than an election. */
 const SILENT_TIME = 5000;
+/** Forwarded requests. A client that makes fewer would gain nothing from a search. */
+const SEARCH_AFTER = 16;
 /** Before an address is asked again which node it is. */
 const FIRST_SEARCH_PAUSE = 500;
 /** While it does not answer. */
 const MAX_SEARCH_PAUSE = 30_000;
-/** Between two looks of a Watch. */
+/** How long an attempt at a leader waits before any node is asked. */
+const WATCH_AFTER = 850;
+/** Between two looks at such an attempt. */
 export const TICK = 300;
-/** A Watch then ends after 1.5 seconds, when the nodes begin to replace a silent leader. */
-const MAX_MISSES = 3;
+/** A node that works replies to something in this time. */
+const ANSWER_TIME = 500;
 
 class Address {
   /** Of the node that has last replied here. An attempt without a reply removes it. */
   id?: string;
-  replies = 0;
+  repliedAt = -Infinity;
   avoidedUntil = -Infinity;
   silentUntil = -Infinity;
   searchedAt = -Infinity;
   searchPause = FIRST_SEARCH_PAUSE;
-  checkedAt = -Infinity;
 }
 
 /** Returns the CRC-32 of the channel id in a path, or nothing if it has none. */
 function hashOf(path: string): number | undefined {
-  const id = /^\/v1\/channels\/\d+\/([\w.~%!*'()-]+)(?:[/?]|$)/.exec(path)?.[1];
+  const id = CHANNEL_PATH.exec(path)?.[1];
   if (!id) return undefined;
 
   let crc = ~0;
@@ -47,27 +51,41 @@ function hashOf(path: string): number | undefined {
   return ~crc >>> 0;
 }
 
-function digitsIn(headers: Headers, name: string): string | undefined {
+export function digitsIn(headers: Headers, name: string): string | undefined {
   return /^[1-9]\d{0,19}$/.exec(headers.get(name) ?? "")?.[0];
 }
 
 export class Leaders {
   readonly addresses: Address[];
   /** The id of each slot's leader. */
-  private slots: (string | undefined)[] = [undefined];
+  slots: (string | undefined)[] = [undefined];
+  /** By node and slot. */
+  readonly inquiries: Record<string, Inquiry | undefined> = {};
+  /** Requests whose leader had no address. */
+  private forwarded = 0;
 
   constructor(count: number) {
     this.addresses = Array.from({ length: count }, () => new Address());
   }
 
-  /** Takes any reply. A failure is no sign that the node works. */
-  learn(node: number, path: string, { status, headers }: Response): void {
+  /** Takes any reply, and returns whether it is from a node that works. */
+  identify(node: number, { status, headers }: Response): boolean {
     const id = this.addresses.length > 1 && status < 500 && digitsIn(headers, "Lethe-Node");
-    if (!id) return;
-    const address = this.addresses[node];
-    address.id = id;
-    address.replies++;
+    if (!id) return false;
 
+    // Behind a balancer the id changes again and again, and hints are useless.
+    const address = this.addresses[node];
+    if (address.id && address.id !== id) address.avoidedUntil = Math.max(address.avoidedUntil, now() + MIN_AVOID);
+    address.id = id;
+    address.repliedAt = now();
+    return true;
+  }
+
+  /** Takes the reply to a request of the caller. */
+  learn(node: number, path: string, response: Response): void {
+    if (!this.identify(node, response)) return;
+
+    const { headers } = response;
     const crc = hashOf(path);
     const leader = digitsIn(headers, "Lethe-Leader");
     const count = Number(digitsIn(headers, "Lethe-Slot-Count"));
@@ -88,7 +106,7 @@ export class Leaders {
     if (!leader || this.addresses[home].id === leader) return [home, []];
 
     const node = this.addresses.findIndex((address) => address.id === leader);
-    if (node < 0) return [home, this.search(home)];
+    if (node < 0) return [home, ++this.forwarded >= SEARCH_AFTER ? this.search(home) : []];
     return [now() < this.addresses[node].avoidedUntil ? home : node, []];
   }
 
@@ -125,35 +143,66 @@ export class Leaders {
   }
 }
 
+interface Answer {
+  leader?: string;
+  askedAt: number;
+}
+
+/** The questions about one slot while attempts wait at one node, and the last answers. The attempts share it. */
+export class Inquiry {
+  readonly begunAt = now();
+  askedAt = -Infinity;
+  turn = 0;
+  own: Answer = { askedAt: -Infinity };
+  other: Answer = { askedAt: -Infinity };
+
+  constructor(private readonly node: number) {}
+
+  take(node: number, answer: Answer): void {
+    const side = node === this.node ? "own" : "other";
+    if (answer.askedAt > this[side].askedAt) this[side] = answer;
+  }
+}
+
 /**
- * Tells a leader that is gone from one that is slow, while an attempt waits for it.
+ * Finds out whether the node at which an attempt waits has been replaced as the leader.
  *
- * A slow node still passes a check; one that is frozen, or cut off from the others, does not. That counts only while
- * other nodes reply, because otherwise the cause may be the client's own network.
+ * Silence alone proves nothing, because requests can wait in a queue of the client. Another node must name another
+ * leader. Even then the attempt goes on if its node knows of the change, because it then forwards the request.
  */
 export class Watch {
-  /** Of each node, at the last tick. */
-  private replies?: number[];
-  private misses = 0;
+  private readonly id?: string;
+  private readonly begunAt = now();
 
-  constructor(private readonly leaders: Leaders, private readonly node: number) {}
-
-  get isGone(): boolean {
-    return this.misses >= MAX_MISSES;
+  constructor(private leaders: Leaders, private node: number, private home: number, readonly path: string) {
+    this.id = leaders.addresses[node].id;
   }
 
-  /** Returns the nodes to check. Attempts that wait at the same time share their checks. */
-  tick(): number[] {
-    const { addresses } = this.leaders;
-    const before = this.replies;
-    this.replies = addresses.map((address) => address.replies);
-    const isSilent = before?.[this.node] === this.replies[this.node];
-    if (!isSilent) this.misses = 0;
-    else if (this.replies.some((count, node) => count !== before?.[node])) this.misses++;
+  /** Returns nothing while the attempt is young. */
+  inquiry(): Inquiry | undefined {
+    if (now() < this.begunAt + WATCH_AFTER) return undefined;
 
-    const wanted = isSilent ? [...addresses.keys()] : [this.node];
-    const nodes = wanted.filter((node) => now() - addresses[node].checkedAt >= TICK / 2);
-    for (const node of nodes) addresses[node].checkedAt = now();
-    return nodes;
+    const { inquiries, slots } = this.leaders;
+    const key = `${this.node} ${hashOf(this.path)! % slots.length}`;
+    if ((inquiries[key]?.askedAt ?? -Infinity) < this.begunAt) inquiries[key] = new Inquiry(this.node);
+    return inquiries[key];
+  }
+
+  isReplaced({ own, other, begunAt }: Inquiry): boolean {
+    if (other.askedAt < this.begunAt || !other.leader || other.leader === this.id) return false;
+    if (own.askedAt >= other.askedAt) return !own.leader || own.leader === this.id; // it is cut off
+
+    const heardAt = Math.max(this.leaders.addresses[this.node].repliedAt, begunAt);
+    return now() >= heardAt + ANSWER_TIME; // it is frozen
+  }
+
+  /** Returns the attempt's node and the next other one, or none if another attempt has just asked. */
+  nodesToAsk(inquiry: Inquiry): number[] {
+    if (now() < inquiry.askedAt + 0.9 * TICK) return []; // a timer can be early
+
+    const { addresses } = this.leaders;
+    const others = addresses.map((_, step) => (this.home + step) % addresses.length).filter((one) => one !== this.node);
+    inquiry.askedAt = now();
+    return [this.node, others[inquiry.turn++ % others.length]];
   }
 }

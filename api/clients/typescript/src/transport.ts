@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends requests to the nodes of a cluster, and repeats them at the next node after a failure.
 import { LetheError, OutcomeUnknown, Unavailable, demand, errorOf, problemOf } from "./errors.js";
-import { Leaders, TICK, Watch } from "./leaders.js";
+import { CHANNEL_PATH, type Inquiry, Leaders, TICK, Watch, digitsIn } from "./leaders.js";
 import type { ClientOptions } from "./options.js";
 import { type Members, milliseconds, only } from "./parameters.js";
 import { type Json, fromJson, hasLoneSurrogate, toJson } from "./payloads.js";
@@ -16,10 +16,8 @@ export const MAYBE_APPLIED = [408, 500, 502, 504];
 const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
-/** Fails at a node that is cut off, but not during an election. */
-const PROBE = "/readyz?exclude=replicas,draining";
-/** How long a node may be silent in a probe. */
-const PROBE_TIME = 2000;
+/** How long a node may be silent when it is asked for its id and a leader. */
+const QUESTION_TIME = 2000;
 const FIRST_PAUSE = 50;
 const MAX_PAUSE = 2000;
 
@@ -266,9 +264,9 @@ export class Transport {
     for (let node = this.firstNode(call, attempts); ; node = attempts.node) {
       attempts.checkSignal();
       const begun = now();
-      const isHinted = node !== attempts.node;
+      const watch = node === attempts.node ? undefined : new Watch(this.leaders, node, attempts.node, call.path);
       try {
-        return await this.attempt(node, call, body, isHinted);
+        return await this.attempt(node, call, body, watch);
       } catch (failure) {
         if (failure instanceof LetheError) throw attempts.refused(failure);
         if (!(failure instanceof Failed)) throw failure;
@@ -276,59 +274,52 @@ export class Transport {
         this.leaders.failed(node, failure.problem.code, now() - begun);
 
         // A hint must not use up the time for retries, or move the home node.
-        if (!isHinted) await attempts.failed(failure);
+        if (!watch) await attempts.failed(failure);
         else this.logger?.info(`lethe: retrying after ${failure.problem.code} at the leader ${this.servers[node]}`);
       }
     }
   }
 
-  /** A request that may wait stays at the home node, because a Watch would check its leader all the time. */
+  /** A request that may wait stays at the home node, because a Watch would ask about its leader all the time. */
   private firstNode(call: Call, attempts: Attempts): number {
     if (call.wait || call.silence || !attempts.mayFollowHint()) return attempts.node;
     const [node, unknown] = this.leaders.route(call.path, attempts.node);
-    for (const other of unknown) void this.probe(other);
+    for (const other of unknown) void this.ask(other, call.path);
     return node;
   }
 
-  /** Asks the node who it is and whether it works, without the token. No call waits for the reply. */
-  private async probe(node: number): Promise<void> {
+  /** Asks the node who it is, and who leads the channel in the path. No call waits for the answer. */
+  private async ask(node: number, path: string, inquiry?: Inquiry): Promise<void> {
+    const askedAt = inquiry?.askedAt ?? now();
     const control = new AbortController();
-    const timer = setTimeout(() => control.abort(), PROBE_TIME);
-    const init: RequestInit = { method: "GET", headers: {}, signal: control.signal, redirect: "manual" };
+    const timer = setTimeout(() => control.abort(), QUESTION_TIME);
+    const call = { method: "OPTIONS", path: CHANNEL_PATH.exec(path)![0], signal: undefined };
     const send = this.ownFetch ?? fetch;
     try {
-      const response = await send(this.servers[node] + PROBE, { ...init, ...cacheOption() });
-      this.leaders.learn(node, PROBE, response);
+      const response = await send(this.servers[node] + call.path, this.initOf(call, undefined, control.signal));
+      const leader = digitsIn(response.headers, "Lethe-Leader");
+      if (this.leaders.identify(node, response)) inquiry?.take(node, { leader, askedAt });
       await response.text(); // frees the connection
     } catch {
-      // A failure shows as the lack of a reply.
+      // A failure shows as the lack of an answer.
     } finally {
       clearTimeout(timer);
     }
   }
 
-  /** Aborts an attempt at a leader if that is gone. The home node then finds the next one. Returns the timer. */
-  private watch(node: number, control: AbortController): ReturnType<typeof setInterval> {
-    const watch = new Watch(this.leaders, node);
-    return setInterval(() => {
-      const nodes = watch.tick();
-      if (watch.isGone) control.abort();
-      else for (const other of nodes) void this.probe(other);
-    }, TICK);
+  /** Aborts an attempt at a leader that has been replaced. The home node then finds the next one. */
+  private look(watch: Watch, control: AbortController): void {
+    const inquiry = watch.inquiry();
+    if (!inquiry) return;
+    if (watch.isReplaced(inquiry)) control.abort();
+    else for (const node of watch.nodesToAsk(inquiry)) void this.ask(node, watch.path, inquiry);
   }
 
   /** Sends the request once. Throws Failed, or a LetheError for a refusal. */
-  async attempt(node: number, call: Call, body: string | undefined, isHinted = false): Promise<Reply> {
+  async attempt(node: number, call: Call, body: string | undefined, watch?: Watch): Promise<Reply> {
     const url = this.servers[node] + targetOf(call);
     const control = new AbortController();
-    const init: RequestInit = {
-      method: call.method,
-      headers: this.headersOf(call),
-      body,
-      signal: control.signal,
-      redirect: "manual", // a redirect would turn a POST into a GET, which succeeds without writing
-      ...cacheOption(),
-    };
+    const init = this.initOf(call, body, control.signal);
     let timer: ReturnType<typeof setTimeout> | undefined;
     const restartTimer = () => {
       clearTimeout(timer);
@@ -336,7 +327,7 @@ export class Transport {
     };
     const withdraw = onAbort(call.signal, () => control.abort());
     const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
-    const watching = isHinted ? this.watch(node, control) : undefined;
+    const watching = watch && setInterval(() => this.look(watch, control), TICK);
     let isRead = false;
     try {
       restartTimer();
@@ -355,6 +346,11 @@ export class Transport {
       withdraw();
       if (!isRead) control.abort();
     }
+  }
+
+  private initOf(call: Call, body: string | undefined, signal: AbortSignal): RequestInit {
+    // A redirect would turn a POST into a GET, which succeeds without writing.
+    return { method: call.method, headers: this.headersOf(call), body, signal, redirect: "manual", ...cacheOption() };
   }
 
   private headersOf(call: Call): Record<string, string> {
