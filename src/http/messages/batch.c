@@ -18,6 +18,7 @@
 
 enum { PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES, NO_PART = UINT16_MAX, BATCH_FIRST_CAPACITY = 32 };
 
+/* Messages of one channel that share a struct command_part. */
 struct part {
     struct channel channel;
     uint32_t slot_group;
@@ -29,6 +30,7 @@ struct part {
     uint32_t first_index;               /* index of its first message in its command */
 };
 
+/* The messages of one slot. They are sent in one command. */
 struct slot_group {
     uint32_t slot, parts_count, messages_count;
     uint64_t bytes;
@@ -53,6 +55,7 @@ static enum err too_many(struct why *why)
     return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
+/* Moves the batch's items to a new array with room for `capacity` of them. */
 static void reserve(struct request *req, struct batch_request *batch, uint32_t capacity)
 {
     struct message_input *items = arena_alloc(&req->arena, capacity * sizeof(*items));
@@ -62,6 +65,7 @@ static void reserve(struct request *req, struct batch_request *batch, uint32_t c
     batch->items_capacity = capacity;
 }
 
+/* Returns an empty batch. part_table is large, and stays uninitialised until sort_items fills it. */
 static struct batch_request *batch_new(struct request *req, bool with_channel, uint32_t capacity)
 {
     struct batch_request *batch = arena_alloc(&req->arena, sizeof(*batch));
@@ -71,6 +75,7 @@ static struct batch_request *batch_new(struct request *req, bool with_channel, u
     return batch;
 }
 
+/* Returns the place for one more message. Pointers to earlier items may become invalid. */
 static struct message_input *batch_add(struct request *req, struct batch_request *batch)
 {
     if (batch->items_count == batch->items_capacity)
@@ -78,17 +83,20 @@ static struct message_input *batch_add(struct request *req, struct batch_request
     return &batch->items[batch->items_count++];
 }
 
+/* Parses a body of the form {"messages":[...]}. An invalid message is not an error here: its item records the error. */
 static enum err read_json(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
 {
     const struct jvalue *body;
     enum err err = json_fields_parse(req, &body, why);
     if (err != OK)
         return err;
+
     const struct jvalue *messages = jvalue_find(body, "messages");
     if (messages == NULL || messages->kind != JVALUE_ARRAY)
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'messages'");
     if (messages->count > HTTP_BATCH_MAX_MESSAGES)
         return too_many(why);
+
     struct batch_request *batch = *ret_batch = batch_new(req, with_channel, messages->count);
     for (const struct jvalue *value = messages->first; value != NULL; value = value->next)
         (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
@@ -119,6 +127,7 @@ static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_
     return false;
 }
 
+/* Like read_json, for a body with one message on each line. */
 static enum err read_ndjson(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
 {
     uint32_t number = 0;
@@ -146,6 +155,7 @@ static uint32_t table_index(const struct batch_request *batch, struct channel ch
     return place;
 }
 
+/* Returns the index of the slot's group, and adds the group if the slot has none yet. */
 static uint32_t group_of(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
 {
     if (groups_by_slot[slot] == NO_PART) {
@@ -155,6 +165,7 @@ static uint32_t group_of(struct batch_request *batch, uint16_t *groups_by_slot, 
     return groups_by_slot[slot];
 }
 
+/* Counts a message in its part and in its slot's group, and creates these if necessary. */
 static void add_item(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
     uint32_t place = table_index(batch, item->channel);
@@ -171,6 +182,7 @@ static void add_item(struct batch_request *batch, struct message_input *item, ui
             batch->parts[index].is_closed = !batch->is_atomic;
         }
     }
+
     struct slot_group *group = &batch->groups[batch->parts[index].slot_group];
     item->part = index;
     batch->parts[index].messages_count++;
@@ -189,9 +201,13 @@ static void sort_items(struct request *req, struct batch_request *batch)
     memset(batch->part_table, 0xff, sizeof(batch->part_table));
     batch->parts = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->parts));
     batch->groups = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->groups));
+
+    /* Find the part of each message. After that, the size of each part is known. */
     for (uint32_t i = 0; i < batch->items_count; i++)
         if (batch->items[i].err == OK)
             add_item(batch, &batch->items[i], groups_by_slot);
+
+    /* A command lists its parts in the order of their creation, and its results follow the same order. */
     uint32_t *next_indexes = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*next_indexes));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
@@ -199,6 +215,8 @@ static void sort_items(struct request *req, struct batch_request *batch)
         part->first_index = next_indexes[part->slot_group];
         next_indexes[part->slot_group] += part->messages_count;
     }
+
+    /* Copy each message into its part, and note where its result will be. */
     for (uint32_t i = 0; i < batch->items_count; i++) {
         struct message_input *item = &batch->items[i];
         if (item->err != OK)
@@ -230,12 +248,14 @@ static void list_parts(const struct batch_request *batch, const struct slot_grou
     }
 }
 
+/* Returns the APPEND command for the messages of one slot. */
 static struct blob *encode_group(struct request *req, const struct batch_request *batch, const struct slot_group *group)
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
     enum err err = etag_add_condition(&batch->if_match, parts, NULL);
     assert(err == OK); /* read_if_match has checked the condition */
+
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
@@ -251,12 +271,14 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
         *ret_why = item->why;
         return item->err;
     }
+
     const struct slot_group *group = &batch->groups[batch->parts[item->part].slot_group];
     const struct node_call *call = group->call;
     if (call->err != OK) {
         *ret_why = &call->why;
         return call->err;
     }
+
     uint32_t at = item->index;
     assert(at < call->result->appends_count);
     *ret_result = &call->result->appends[at];
@@ -276,6 +298,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
         message_input_explain(item, result, true, &explained);
         why = &explained;
     }
+
     buf_put_u8(&req->out, '{');
     if (err == OK && result == NULL) {
         jwrite_member_u64(&req->out, "status", 200);
@@ -290,6 +313,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
         if (err == ERR_SEQ_MISMATCH && result != NULL)
             jwrite_member_u64(&req->out, "last_seq", result->last_seq);
     }
+
     buf_put_u8(&req->out, '}');
     return err == OK;
 }
@@ -298,6 +322,7 @@ static void write_results(struct request *req, const struct batch_request *batch
 {
     bool lines = req->accepts == MEDIA_NDJSON || (req->body_form == BODY_IS_NDJSON && req->headers.accept == NULL) ||
                  (req->body_form == BODY_IS_NDJSON && strcmp(req->headers.accept, "*/*") == 0);
+
     uint32_t ok = 0;
     buf_reserve(&req->out, batch->items_count * 192 + 64);
     if (!lines)
@@ -309,6 +334,7 @@ static void write_results(struct request *req, const struct batch_request *batch
         if (lines)
             buf_put_u8(&req->out, '\n');
     }
+
     buf_append_string(&req->out, lines ? "{\"done\":true" : "]");
     jwrite_member_u64(&req->out, "ok_count", ok);
     jwrite_member_u64(&req->out, "failed_count", batch->items_count - ok);
@@ -316,6 +342,7 @@ static void write_results(struct request *req, const struct batch_request *batch
     reply_send(req, 200, lines ? MEDIA_NDJSON : MEDIA_JSON);
 }
 
+/* Refuses the whole batch because of its message number `index`. */
 static void refuse_whole(struct request *req, enum err err, const struct why *why, uint32_t index)
 {
     reply_problem_begin(req, err, why);
@@ -323,6 +350,7 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
     reply_problem_end(req);
 }
 
+/* Like refuse_whole, for a message that was refused when the command was applied. */
 static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
@@ -330,6 +358,7 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
     message_input_explain(&batch->items[index], result, true, &why);
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
+
     reply_problem_begin(req, result->err, &why);
     jwrite_member_u64(&req->out, "index", index);
     if (result->err == ERR_SEQ_MISMATCH)
@@ -367,6 +396,7 @@ static bool refuse_all(struct request *req)
         if (worst == NULL || err_kind(req->calls[i].err) == ERR_KIND_UNKNOWN)
             worst = &req->calls[i];
     }
+
     if (worst == NULL)
         return false;
     reply_call_error(req, worst);
@@ -385,21 +415,25 @@ static void set_etag(struct request *req, const struct batch_request *batch)
     etag_set_sent(req, &batch->if_match, last);
 }
 
+/* Replies when the commands of all slots have ended. */
 static void reply(struct request *req)
 {
     struct batch_request *batch = req->state;
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
+
     if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch))) {
         if (batch->is_atomic)
             set_etag(req, batch);
         write_results(req, batch);
     }
+
     for (uint32_t i = 0; i < req->calls_count; i++)
         msg_result_free(req->calls[i].result);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
+/* Returns whether the batch may be sent as an atomic one. If not, it has replied with the error. */
 static bool check_atomic(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
@@ -428,6 +462,7 @@ static void refuse_later_imports(struct request *req, struct batch_request *batc
 {
     struct why *why = NULL;
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
+        /* `why` is set from the first invalid message on. */
         if (item->err != OK && why == NULL) {
             why = arena_alloc(&req->arena, sizeof(*why));
             why_set(why, ERR_BATCH_FAILED,
@@ -449,12 +484,14 @@ static void check_dry_times(struct request *req, struct batch_request *batch)
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK || command_original_is_import(&item->original))
             continue;
+
         uint64_t *last_ms = &last_by_index[table_index(batch, item->channel)];
         uint64_t time_ms = item->original.timestamp_ms != 0 ? item->original.timestamp_ms : now_ms;
         if (time_ms >= *last_ms && time_ms <= now_ms) {
             *last_ms = time_ms;
             continue;
         }
+
         struct msg_append_result result = {.err = ERR_TIMESTAMP_TOO_EARLY, .timestamp_ms = *last_ms};
         if (time_ms > now_ms)
             result = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
@@ -464,6 +501,7 @@ static void check_dry_times(struct request *req, struct batch_request *batch)
     }
 }
 
+/* Reads If-Match, and checks that the batch can have this condition. */
 static enum err read_if_match(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
 {
     enum err err = etag_read(req, &batch->if_match, why);
@@ -473,11 +511,14 @@ static enum err read_if_match(struct request *req, struct batch_request *batch, 
         return why_set(why, ERR_BAD_PARAMETER, "a batch with 'If-Match' needs 'atomic=1' in the query");
     if (batch->items_count == 0)
         return why_set(why, ERR_BAD_PARAMETER, "a batch with 'If-Match' needs a message");
+
+    /* The part is thrown away. It only shows whether If-Match contradicts the first message's expected_last_seq. */
     struct command_part first = {.has_expected_last_seq = batch->items[0].has_expected_last_seq,
                                  .expected_last_seq = batch->items[0].expected_last_seq};
     return etag_add_condition(&batch->if_match, &first, why);
 }
 
+/* Returns whether each slot's command fits into a log entry. If not, it has replied with the error. */
 static bool check_size(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
@@ -493,20 +534,24 @@ static bool check_size(struct request *req, const struct batch_request *batch)
     return true;
 }
 
+/* Sends the command of each slot. Returns false if there is no valid message to send. */
 static bool start_calls(struct request *req, struct batch_request *batch)
 {
     if (batch->groups_count == 0)
         return false;
+
     struct node_call *calls = arena_alloc(&req->arena, batch->groups_count * sizeof(*calls));
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         struct slot_group *group = &batch->groups[i];
         request_prepare_command(req, &calls[i], group->slot, encode_group(req, batch, group));
         group->call = &calls[i];
     }
+
     request_wait_calls(req, calls, batch->groups_count, reply);
     return true;
 }
 
+/* Handles a batch. with_channel: each message names its channel. Otherwise the path names it. */
 static void start(struct request *req, bool with_channel)
 {
     struct why why = {.err = OK};
@@ -524,18 +569,22 @@ static void start(struct request *req, bool with_channel)
         reply_problem(req, err, &why);
         return;
     }
+
     req->state = batch;
     batch->is_atomic = is_atomic;
     batch->is_dry_run = is_dry_run;
     if (is_atomic && !check_atomic(req, batch))
         return;
+
     if (!is_dry_run)
         refuse_later_imports(req, batch);
     sort_items(req, batch);
+
     if (is_dry_run)
         check_dry_times(req, batch);
     if (is_dry_run && is_atomic && refuse_atomic(req, batch))
         return;
+
     if (check_size(req, batch) && (is_dry_run || !start_calls(req, batch)))
         write_results(req, batch);
 }

@@ -22,6 +22,8 @@ static uint64_t blocks_scope(void)
     return cursor_scope("blocks", (struct channel){0}, BYTES_NONE);
 }
 
+/* Asks a slot for a whole page of users. The scan's limit is ignored, because the slots' pages are merged, not
+ * joined. */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct blocked_users *page = (const struct blocked_users *)scan;
@@ -43,6 +45,7 @@ static void add_users(struct request *req, struct blocked_users *page, const str
             page->users[page->count++] = arena_copy(&req->arena, found->users[i]);
     if (page->count > sorted)
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
+
     page->more |= (found->more && page->count > 0) || page->count > page->limit;
     page->count = MIN(page->count, page->limit);
 }
@@ -63,6 +66,7 @@ static void write_blocks(struct request *req)
 {
     struct blocked_users *page = req->state;
     struct cursor next = {.scope = blocks_scope()};
+
     buf_append_string(&req->out, "{\"blocks\":[");
     for (uint32_t i = 0; i < page->count; i++) {
         buf_append_string(&req->out, i == 0 ? "{" : ",{");
@@ -71,10 +75,12 @@ static void write_blocks(struct request *req)
         next.name = page->users[i];
     }
     buf_put_u8(&req->out, ']');
+
     page->scan.more = page->more;
     slot_scan_reply(req, &page->scan, &next);
 }
 
+/* Reads the parameters `limit` and `cursor`. */
 static enum err read_page(struct request *req, struct blocked_users *page, struct why *why)
 {
     struct bytes text;
@@ -85,6 +91,7 @@ static enum err read_page(struct request *req, struct blocked_users *page, struc
         err = cursor_parse(text, blocks_scope(), &req->arena, &cursor, why);
     if (err == OK && cursor.name.len > MESSAGE_FROM_UID_MAX_BYTES)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+
     page->after = cursor.name;
     page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX);
     return err;
@@ -99,7 +106,10 @@ void blocks_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
+
+    /* `left` never decreases, so the scan visits every slot. */
     page->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
                                     .left = 1,
@@ -109,6 +119,7 @@ void blocks_run(struct request *req)
     slot_scan_start(req);
 }
 
+/* Replies when all slots have removed the block. */
 static void unblocked(struct request *req)
 {
     buf_put_u8(&req->out, '{');

@@ -36,9 +36,11 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
+
     jwrite_member_bool(out, "held", channel->hold.len > 0);
     if (channel->hold.len > 0)
         held_write_name(req, out, channel->hold);
+
     if (channel->import_position.count != 0) {
         jwrite_key(out, "import_position");
         buf_put_u8(out, '{');
@@ -46,6 +48,7 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         jwrite_member_u64(out, "count", channel->import_position.count);
         buf_put_u8(out, '}');
     }
+
     const struct retention own = {channel->retention_max_age_ms, channel->retention_max_messages,
                                   channel->retention_max_bytes, 0};
     if (is_listed && !retention_is_none(&own)) {
@@ -54,6 +57,7 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         retention_limits_write(out, &own, false);
         buf_put_u8(out, '}');
     }
+
     buf_put_u8(out, '}');
 }
 
@@ -62,11 +66,14 @@ static void channel_read(struct request *req)
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return;
+
     channel.channel = req->channel; /* also for a channel that does not exist yet */
     channel.slot = req->slot;
+
     etag_set_channel(req, &channel);
     if (channel.hold.len == 0 && reply_is_unchanged(req)) /* the ETag does not tell one hold from another */
         return;
+
     write_channel(req, &req->out, &channel, req->call.leader, false);
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -103,11 +110,13 @@ struct rank {
     struct channel channel;
 };
 
+/* A rank with its own copy of the channel id, so that it outlives the answer that it came from. */
 struct kept_rank {
     struct rank rank; /* an empty channel id means no rank */
     uint8_t id[CHANNEL_ID_MAX_BYTES];
 };
 
+/* A candidate for the page, with the JSON object that the reply would have for it. */
 struct ranked_channel {
     struct rank rank;
     struct bytes json;
@@ -170,11 +179,13 @@ static bool is_past_horizon(const struct channels_state *state, const struct ran
     return is_set(&state->horizon) && compare_ranks(rank, &state->horizon.rank) > 0;
 }
 
+/* Returns whether a channel is known to sort after the end of the page. */
 static bool is_beyond(const struct channels_state *state, const struct rank *rank)
 {
     return is_past_horizon(state, rank) || (is_set(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
 }
 
+/* Adds a copy of item to the candidates. */
 static void add_candidate(struct request *req, struct channels_state *state, struct ranked_channel item)
 {
     struct arena *arena = request_scratch(req);
@@ -194,9 +205,12 @@ static void trim(struct request *req, struct channels_state *state)
     uint32_t count = state->count;
     if (count == 0)
         return;
+
     qsort(items, count, sizeof(*items), compare_candidates);
     while (count > 0 && is_past_horizon(state, &items[count - 1].rank))
         count--;
+
+    /* An arena cannot free single items. So copy those that fit into a new arena, and free the old one. */
     arena_init(request_scratch(req));
     state->items = NULL;
     state->bytes = state->count = state->capacity = 0;
@@ -207,6 +221,7 @@ static void trim(struct request *req, struct channels_state *state)
     arena_done(&old);
 }
 
+/* Sets the query for the next channels of a slot. */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
@@ -217,12 +232,15 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
                                            .type = state->type,
                                            .prefix = state->prefix,
                                            .limit = continues ? state->piece : state->first_piece}};
+
+    /* A list by time must read each slot from its beginning, because the slot is sorted by name. */
     if (continues)
         ret->channels.after = state->read.rank.channel;
     else if (!state->is_recent)
         ret->channels.after = state->after.channel;
 }
 
+/* Adds the channels of one answer to the candidates, and decides whether to read more of slot scan.at. */
 static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -241,15 +259,22 @@ static void take_piece(struct request *req, struct channels_state *state, const 
         add_candidate(req, state, (struct ranked_channel){rank, buf_bytes(&json)});
     }
     buf_done(&json);
+
+    /* Trimming sorts and copies all candidates, so it waits until there are a quarter too many. */
     if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
         trim(req, state);
+
     scan->more = found->more && rank.channel.id.len > 0 && (state->is_recent || !is_beyond(state, &rank));
     state->piece = MIN(2 * found->count, HTTP_PIECE_ITEMS);
     state->read_count += found->count;
+
+    /* A slot with many empty channels must not make the request long. The page ends here, and the next one
+     * continues. */
     if (scan->more && !state->is_recent && state->passed >= state->passed_max) {
         keep_rank(&state->horizon, rank);
         scan->more = false;
     }
+
     if (scan->more) {
         keep_rank(&state->read, rank);
     } else {
@@ -268,6 +293,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     if (err == OK)
         take_piece(req, state, &answer.channels);
     arena_done(&arena);
+
     if (err == OK && state->is_recent && state->read_count > CHANNELS_READ_MAX)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'order=recent' sorts at most %d channels, and more have this prefix: give a longer "
@@ -281,17 +307,21 @@ static void send_page(struct request *req, struct channels_state *state)
 {
     struct cursor next = {.scope = state->scope};
     buf_put_u8(&req->out, ']');
+
     if (state->count > 0) {
         const struct rank *last = &state->items[state->count - 1].rank;
         next.numbers[CURSOR_TIME] = last->time_ms;
         next.numbers[CURSOR_TYPE] = last->channel.type;
         next.name = last->channel.id;
     }
+
+    /* If the page ends at the horizon, the next one begins there, after the empty channels that were passed over. */
     bool is_full = is_set(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && is_set(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
         next.name = state->horizon.rank.channel.id;
     }
+
     state->scan.more = is_full || is_set(&state->horizon);
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req));
@@ -320,12 +350,14 @@ static enum err write_with_first_message(struct request *req, const struct ranke
 
 static void read_first_messages(struct request *req, struct channels_state *state);
 
+/* Writes the items whose first messages have been read, and continues with the next items. */
 static void first_messages_read(struct request *req)
 {
     struct channels_state *state = req->state;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     for (uint32_t i = 0; i < req->calls_count; i++) {
         const struct ranked_channel *item = &state->items[state->written];
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
@@ -340,6 +372,8 @@ static void first_messages_read(struct request *req)
         }
         state->written++;
     }
+
+    /* Each round of reads gets the full request timeout. */
     req->timed_from_ms = clock_mono_ms();
     read_first_messages(req, state);
 }
@@ -352,6 +386,7 @@ static void read_first_messages(struct request *req, struct channels_state *stat
         send_page(req, state);
         return;
     }
+
     for (uint32_t i = 0; i < count; i++) {
         struct channel channel = state->items[state->written + i].rank.channel;
         uint32_t slot = channel_slot(channel, node_slot_count(http_node(req->http)));
@@ -368,12 +403,14 @@ static void finish(struct request *req)
     struct channels_state *state = req->state;
     trim(req, state);
     buf_append_string(&req->out, "{\"channels\":[");
+
     if (state->has_first_message) {
         state->calls = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->calls));
         state->queries = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->queries));
         read_first_messages(req, state);
         return;
     }
+
     for (uint32_t i = 0; i < state->count; i++) {
         jwrite_comma(&req->out);
         buf_append_bytes(&req->out, state->items[i].json);
@@ -387,9 +424,11 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     struct cursor cursor;
     if (!query_find(&req->query, "cursor", &text))
         return OK;
+
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
+
     state->after = (struct rank){state->is_recent ? cursor.numbers[CURSOR_TIME] : 0,
                                  {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
     if (channel_check(state->after.channel, NULL) != OK)
@@ -407,6 +446,7 @@ static enum err read_order(struct request *req, struct channels_state *state, st
         if (!state->is_recent && !bytes_is_equal(order, bytes_of_string("name")))
             return why_set(why, ERR_BAD_PARAMETER, "'order' must be 'name' or 'recent'");
     }
+
     state->has_empty = true;
     enum err err = query_bool(&req->query, "include_empty", &state->has_empty, why);
     state->scan.is_unbounded = state->is_recent || !state->has_empty;
@@ -434,16 +474,22 @@ static enum err read_query(struct request *req, struct channels_state *state, st
         err = read_order(req, state, why);
     if (err != OK)
         return err;
+
     state->type = type == UINT64_MAX ? -1 : (int)type;
     err = access_check_selection(
         req, &(struct selection){.channel_type = type_filter_of(state->type), .channel_prefix = state->prefix}, why);
     if (err != OK)
         return err;
+
     scan->at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
     scan->end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
+
+    /* The first query asks a slot for twice its even share of the page, so that most slots need only one. */
     uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN;
     state->passed_max = CHANNELS_READ_MAX / (scan->end - scan->at);
     state->first_piece = state->is_recent ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
+
+    /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. */
     state->scope = cursor_scope(state->is_recent ? "recent channels" : "channels", (struct channel){0, BYTES_NONE},
                                 state->prefix) +
                    (uint64_t)(state->type + 1) * 8192 + (slot == UINT64_MAX ? 0 : slot + 1);

@@ -40,6 +40,7 @@ static struct feed_filter feed_filter_of(const struct consumer *consumer)
     return (struct feed_filter){type_filter_get(consumer->channel_type), consumer->channel_prefix};
 }
 
+/* Returns whether the caller's token covers all channels of the consumer's filter. */
 static bool is_visible(struct request *req, const struct consumer *consumer)
 {
     struct selection filter = consumer_filter(consumer);
@@ -62,18 +63,20 @@ static void start(struct request *req, enum err err, const struct why *why, requ
         reply_problem(req, err, why);
 }
 
-/* Fills `all` and `shown` from the answer of slot 0. If the read has failed, replies with the error and returns false. */
+/* Fills `all` and `shown` from the answer of slot 0. If the read failed, replies with the error and returns false. */
 static bool take_consumers(struct request *req, struct consumers_request *state)
 {
     struct why why = {.err = OK};
     struct msg_answer answer;
     if (reply_calls_error(req))
         return false;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return false;
     }
+
     state->all = answer.consumers;
     for (uint32_t i = 0; i < state->all.count; i++) {
         const struct consumer_state *item = &state->all.items[i];
@@ -83,6 +86,7 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     return true;
 }
 
+/* Sets a slot's query. Its part of state->progress is used again when the scan reaches the next group of slots. */
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct consumers_request *state = (struct consumers_request *)scan;
@@ -93,6 +97,7 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
+/* Merges the answer of slot scan->at into pending_since_ms, which keeps the earliest time of all slots. */
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -100,13 +105,17 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+
+    /* Only a PUT has a cursor in its command. For other requests the confirmed index is 0. */
     if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->at) > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
+
     for (uint32_t i = 0; err == OK && i < state->count; i++) {
         uint64_t since_ms = consumer_pending_since(state->shown[i], answer.lags.since_ms[i]);
         if (since_ms != 0 && (state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i]))
             state->pending_since_ms[i] = since_ms;
     }
+
     arena_done(&arena);
     return err;
 }
@@ -172,6 +181,7 @@ static void write_cursor(struct request *req, const struct consumer_state *store
     for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
         cursor.slots[slot] =
             (struct feed_slot){.index = consumer_confirmed(consumer, consumer->cluster, slot), .is_included = true};
+
     feed_cursor_encode(&encoded, &cursor);
     buf_append_string(&req->out, ",\"cursor\":\"");
     base64url_append(&req->out, buf_bytes(&encoded));
@@ -190,6 +200,7 @@ static bool reply_if_missing(struct request *req, const struct consumers_request
     return true;
 }
 
+/* Replies with the one consumer that the path names. */
 static void show(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -212,6 +223,7 @@ static void show_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Continues GET /v1/consumers after slot 0 was read. */
 static void list_read(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -229,6 +241,7 @@ void consumers_run(struct request *req)
     confirmations_ask(req, list_read);
 }
 
+/* Continues the GET of one consumer after slot 0 was read. */
 static void get_read(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -278,6 +291,7 @@ static void log_change(const struct request *req, const char *message)
              req->caller.name == NULL ? "-" : req->caller.name);
 }
 
+/* Like prepare, and begins the command with the consumer's name and with the caller's token as its owner. */
 static struct consumers_request *prepare_change(struct request *req)
 {
     struct consumers_request *state = prepare(req);
@@ -292,8 +306,10 @@ static void command_done(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = error_of(req, req->call.result->consumer_outcome, &why);
     node_call_free_result(&req->call);
+
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (state->command.action == CONSUMER_REMOVE) {
@@ -367,6 +383,7 @@ static bool is_right_feed(const struct consumers_request *state, const struct co
     return state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
 }
 
+/* Continues a PUT after slot 0 was read. */
 static void put_read(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -375,9 +392,11 @@ static void put_read(struct request *req)
     struct why why = {.err = OK};
     if (!take_consumers(req, state))
         return;
+
     for (uint32_t i = 0; i < state->all.count; i++)
         if (bytes_is_equal(state->all.items[i].stated.name, req->name))
             stored = &state->all.items[i];
+
     enum err err = stored == NULL ? OK : error_of(req, consumer_check_same(&stored->stated, stated), &why);
     if (err != OK)
         reply_problem(req, err, &why);
@@ -403,13 +422,16 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     state->origin = FEED_FROM_START;
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
+
     if (text == NULL)
         return OK;
     if (text->kind != JVALUE_STRING || !base64url_decode(text->string, &req->arena, &encoded))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
+
     enum err err = feed_cursor_decode(encoded, node_slot_count(http_node(req->http)), &req->arena, &cursor, why);
     if (err != OK)
         return err;
+
     if (cursor.filter != feed_filter_hash(feed_filter_of(stated)))
         return why_set(why, ERR_BAD_PARAMETER,
                        "'cursor' was made with another 'channel_type' or 'channel_prefix': "
@@ -417,6 +439,8 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     if (cursor.cluster != state->cluster)
         return why_set(why, ERR_UNKNOWN_HISTORY,
                        "'cursor' is from before a restore, or of another cluster: empty your copy and start again");
+
+    /* A slot that the feed did not read counts as not confirmed. */
     uint64_t *indexes = arena_alloc(&req->arena, cursor.slot_count * sizeof(*indexes));
     for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
         indexes[slot] = cursor.slots[slot].is_included ? cursor.slots[slot].index : 0;
@@ -435,6 +459,7 @@ static enum err read_body(struct request *req, struct consumers_request *state, 
         err = json_fields_channel_type(body, &stated->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_prefix", &stated->channel_prefix, why);
+
     struct selection filter = consumer_filter(stated);
     if (err == OK)
         err = consumer_check(stated, why);
@@ -449,12 +474,15 @@ void consumer_put_run(struct request *req)
     start(req, read_body(req, prepare_change(req), &why), &why, put_read);
 }
 
+/* Continues a DELETE after slot 0 was read. */
 static void delete_read(struct request *req)
 {
     struct consumers_request *state = req->state;
     struct why why = {.err = OK};
     if (!take_consumers(req, state) || reply_if_missing(req, state))
         return;
+
+    /* A DELETE names no filter. With the stored one in the command, only the owner can differ. */
     const struct consumer *stored = &state->shown[0]->stated;
     state->command.stated.channel_type = stored->channel_type;
     state->command.stated.channel_prefix = stored->channel_prefix;
@@ -472,5 +500,6 @@ void consumer_delete_run(struct request *req)
     state->command.action = CONSUMER_REMOVE;
     if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
         state->command.stated.owner = BYTES_NONE; /* an administrator may remove the consumer of any owner */
+
     start(req, consumer_check_name(req->name, &why), &why, delete_read);
 }

@@ -20,6 +20,9 @@
 /* ---- state of one delete --------------------------------------------------------------------- */
 enum status_wait { WAIT_NONE, WAIT_APPLIED, WAIT_PURGED, WAIT_CONFIRMED };
 
+/* A request for the status or the certificate of a delete. It works in rounds. A round reads the delete's record and
+ * proof (read_slot), then the consumers, and then asks the replicas unless the proof says that all have purged. With
+ * `wait`, rounds repeat until the awaited state is reached. */
 struct status_state {
     uint64_t log_index;
     bool is_certificate; /* reply with the certificate */
@@ -36,6 +39,7 @@ enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
+/* Returns whether a replica has reported that it has purged the delete. */
 static bool has_purged(const struct node_admin_item *item, const struct status_state *state)
 {
     return item->purged[purge_scope_of(state->record.origin.erases)] >= state->log_index;
@@ -53,6 +57,7 @@ static enum delete_state state_of(const struct node_admin_item *item, const stru
     return has_applied ? APPLIED : PENDING;
 }
 
+/* Writes one item of `replicas`. blocked_by says what keeps the replica from purging; "": nothing. */
 static void write_replica(struct buf *out, node_id node, enum delete_state state, const char *blocked_by)
 {
     static const char *const names[] = {"unknown", "pending", "applied", "purged"};
@@ -60,6 +65,7 @@ static void write_replica(struct buf *out, node_id node, enum delete_state state
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "node", node);
     jwrite_member_text(out, "state", names[state]);
+
     jwrite_key(out, "blocked_by");
     buf_put_u8(out, '[');
     if (state != PURGED && blocked_by[0] != '\0')
@@ -79,6 +85,7 @@ static void write_replicas(struct buf *out, const struct status_state *state)
         write_replica(out, item->node, state_of(item, state), item->skipped_reason);
     }
     buf_put_u8(out, ']');
+
     jwrite_member_bool(out, "applied_everywhere", proof->is_applied);
     jwrite_member_bool(out, "purged_everywhere", proof->is_purged);
     if (proof->is_purged)
@@ -101,13 +108,15 @@ static void reply_status(struct request *req, const struct status_state *state)
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "log_index", state->log_index);
+
     write_replicas(out, state);
     confirmations_write(out, &state->confirmations);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Replies that there is no certificate yet, and names the nodes, as in "node 2 (node_down), node 3 (iterator)". */
+/* Replies that there is no certificate of erasure yet, and names the nodes that have not purged the delete, as in
+ * "node 2 (node_down), node 3 (iterator)". */
 static void refuse_certificate(struct request *req, const struct status_state *state)
 {
     struct buf nodes = BUF_INIT;
@@ -118,11 +127,13 @@ static void refuse_certificate(struct request *req, const struct status_state *s
             buf_printf(&nodes, "%snode %u (%s)", nodes.len == 0 ? "waits for " : ", ", (unsigned)item->node,
                        item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet");
     }
+
     why_set(&why, ERR_CONFLICT, "the purge %s", nodes.len == 0 ? "is not recorded yet" : buf_string(&nodes));
     buf_done(&nodes);
     reply_problem(req, ERR_CONFLICT, &why);
 }
 
+/* Returns whether the client waits for a state that the delete has not reached yet. */
 static bool is_awaited(const struct status_state *state)
 {
     return (state->wait == WAIT_APPLIED && !state->proof.is_applied) ||
@@ -139,6 +150,7 @@ static void reply_or_wait(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     state->has_asked_replicas = false;
     state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
+
     if (is_awaited(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
         request_wait_until(req, MIN(now_ms + state->pause_ms, state->until_ms), read_slot);
     else if (!state->is_certificate)
@@ -149,7 +161,8 @@ static void reply_or_wait(struct request *req)
         refuse_certificate(req, state);
 }
 
-/* Whether all replicas have reached a state that the proof did not have. Their leader has then recorded it. */
+/* Returns whether the replicas' answers are ahead of the proof: all have applied the delete, or all have purged it,
+ * and the proof does not say so. Their leader has then recorded it, so another read finds a newer proof. */
 static bool are_answers_news(const struct status_state *state)
 {
     bool are_applied = true, are_purged = true;
@@ -165,9 +178,11 @@ static void replicas_answered(struct request *req)
     struct status_state *state = req->state;
     if (reply_calls_error(req))
         return;
+
     *state->answers = *req->call.admin;
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
+
     if (are_answers_news(state))
         read_slot(req);
     else
@@ -182,6 +197,7 @@ static void consumers_read(struct request *req)
                                         &state->log_index, req->slot, .slots_count = 1};
     enum err err = confirmations_take(req, &deletes, &state->confirmations, NULL);
     (void)err;
+
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
@@ -198,6 +214,7 @@ static void slot_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     reply_set_applied(req, req->call.applied_index);
     struct msg_answer answer;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
@@ -208,6 +225,7 @@ static void slot_read(struct request *req)
     if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
         err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%llu", req->slot,
                       (unsigned long long)state->log_index);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -237,6 +255,7 @@ static enum err read_id(struct request *req, struct status_state *state, struct 
     return OK;
 }
 
+/* Reads the parameters `wait_for` and `wait`. */
 static enum err read_wait(struct request *req, struct status_state *state, struct why *why)
 {
     static const char *const names[] = {
@@ -248,6 +267,7 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
             state->wait = (enum status_wait)i;
     if (has_wait && state->wait == WAIT_NONE)
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
+
     return confirmations_read_wait(req, true, &state->until_ms, why);
 }
 
@@ -258,10 +278,12 @@ static void start_status(struct request *req, bool is_certificate)
     state->is_certificate = is_certificate;
     state->wait = is_certificate ? WAIT_PURGED : WAIT_NONE;
     state->answers = arena_zero(&req->arena, sizeof(*state->answers));
+
     enum err err = read_id(req, state, &why);
     if (err == OK)
         err =
             is_certificate ? confirmations_read_wait(req, false, &state->until_ms, &why) : read_wait(req, state, &why);
+
     if (err == OK)
         read_slot(req);
     else
@@ -298,21 +320,26 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     buf_printf(out, "\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
+
+    /* A forgotten channel has no name, so its number identifies it. */
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
         jwrite_member_bool(out, "forgets", record->trace.is_last);
     }
+
     jwrite_member_u64(out, "start_seq", count == 0 ? 0 : ranges[0].start);
     jwrite_member_u64(out, "end_seq", count == 0 ? 0 : ranges[count - 1].end);
     delete_reply_write_ranges(out, "ranges", ranges, count);
     if (delete_is_edit(&record->origin))
         jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
+
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "already_deleted_count", record->already_deleted);
     jwrite_member_bool(out, "erase", record->origin.erases);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_member_u64(out, "slot", record->slot);
     jwrite_member_u64(out, "log_index", record->log_index);
+
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
     if (record->origin.previous_index != 0)
@@ -327,6 +354,7 @@ static void write_csv_text(struct buf *out, struct bytes text)
     buf_append_string(out, ",\"");
     if (text.len > 0 && strchr("=+-@", text.data[0]) != NULL)
         buf_put_u8(out, '\'');
+
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] == '"')
             buf_put_u8(out, '"');
@@ -348,15 +376,19 @@ static void write_csv_record(struct buf *out, const struct msg_delete_record *re
 {
     buf_printf(out, "%u-%llu,%u", record->slot, (unsigned long long)record->log_index, record->channel.type);
     write_csv_text(out, record->channel.id);
+
     buf_put_u8(out, ',');
     for (uint32_t i = 0; i < record->ranges_count; i++)
         buf_printf(out, "%s%llu-%llu", i == 0 ? "" : " ", (unsigned long long)record->ranges[i].start,
                    (unsigned long long)record->ranges[i].end);
+
     buf_printf(out, ",%llu,%llu,%llu", (unsigned long long)record->deleted_count,
                (unsigned long long)record->deleted_at_ms, (unsigned long long)record->log_index);
+
     struct fields given = delete_origin_given(&record->origin);
     for (uint32_t i = 0; i < given.count; i++)
         write_csv_text(out, *fields_bytes(given, i));
+
     buf_put_u8(out, ',');
     if (delete_is_edit(&record->origin))
         jwrite_u64(out, record->origin.replaced_version);
@@ -373,6 +405,7 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     }
 }
 
+/* Sets the query for the next records of a slot. since_index applies only to the slot at which the list continues. */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct list_state *state = (const struct list_state *)scan;
@@ -383,6 +416,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
         ret->deletes.since_index = 0;
 }
 
+/* Writes the next records of slot scan->at that match the channel filter. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct list_state *state = (struct list_state *)scan;
@@ -394,12 +428,14 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         arena_done(&arena);
         return err;
     }
+
     struct msg_deletes found = answer.deletes;
     if (found.count > scan->left) { /* another node was asked in advance, when the page had more room */
         found.count = (uint32_t)scan->left;
         found.more = true;
         found.next_index = found.records[found.count - 1].log_index;
     }
+
     for (uint32_t i = 0; i < found.count; i++) {
         if (selection_has_channel(&state->channels, found.records[i].channel)) {
             write_item(req, &found.records[i]);
@@ -407,6 +443,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         }
     }
     arena_done(&arena);
+
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
     scan->more = found.more;
@@ -421,6 +458,7 @@ static void finish(struct request *req)
     struct cursor next = {.scope = state->scope};
     next.numbers[CURSOR_SLOT] = state->scan.at;
     next.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
+
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
         jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* floors are per slot */
@@ -428,6 +466,7 @@ static void finish(struct request *req)
     slot_scan_reply(req, &state->scan, &next);
 }
 
+/* Reads the parameters that do not choose channels or slots. */
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
@@ -437,6 +476,7 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     if (err == OK)
         err = query_bool(&req->query, "include_automatic", &includes_automatic, why);
     query->only_requested = !includes_automatic;
+
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
     if (err == OK)
@@ -450,6 +490,7 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     return err;
 }
 
+/* Reads the parameters that choose channels, and checks the caller's access to them. */
 static enum err read_channel(struct request *req, struct list_state *state, struct why *why)
 {
     struct selection *channels = &state->channels;
@@ -461,6 +502,7 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' cannot be used together");
     if (has_id && !has_type)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' needs 'channel_type'");
+
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &channels->channel_prefix, why);
@@ -469,6 +511,8 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
         err = access_check_selection(req, channels, why);
     if (err != OK || !has_id)
         return err;
+
+    /* An id and a type name a single channel, so only its slot has to be read. */
     req->channel = (struct channel){(uint8_t)type, channels->channel_id};
     err = channel_check(req->channel, why);
     if (err == OK)
@@ -477,6 +521,7 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
     return err;
 }
 
+/* Chooses the slots to list: that of the channel, the one in the parameter `slot`, or all. */
 static enum err set_slots(struct request *req, struct list_state *state, struct why *why)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
@@ -484,6 +529,7 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
     enum err err = query_number(&req->query, "slot", 0, slots - 1, &slot, why);
     if (err != OK)
         return err;
+
     if (state->has_channel) {
         if (slot != UINT64_MAX && slot != req->slot)
             return why_set(why, ERR_BAD_PARAMETER, "the channel is in slot %u, but 'slot' is %u", req->slot,
@@ -491,6 +537,7 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
         slot = req->slot;
         state->query.channel = &req->channel;
     }
+
     state->is_one_slot = slot != UINT64_MAX;
     if (!state->is_one_slot && query_has(&req->query, "since_index"))
         return why_set(why, ERR_BAD_PARAMETER,
@@ -500,26 +547,31 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
     return OK;
 }
 
+/* Sets state->scope, and continues the list at the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct list_state *state, struct why *why)
 {
     struct bytes text;
     struct cursor cursor;
     state->scope =
         cursor_scope_of_selection("deletes", &state->channels) + (state->is_one_slot ? state->scan.at + 1 : 0);
+
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     if (query_has(&req->query, "since_index"))
         return why_set(why, ERR_BAD_PARAMETER, "'since_index' and 'cursor' cannot be combined");
+
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
     if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
+
     state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
     state->query.since_index = cursor.numbers[CURSOR_SINCE_INDEX];
     return OK;
 }
 
+/* Starts a list of deletes. in_path: the path names the channel. */
 static void start_list(struct request *req, bool in_path)
 {
     struct why why = {.err = OK};
@@ -528,6 +580,7 @@ static void start_list(struct request *req, bool in_path)
     state->scan.visit = visit;
     state->scan.finish = finish;
     state->has_channel = in_path;
+
     enum err err = read_filters(req, state, &why);
     if (err == OK && !in_path)
         err = read_channel(req, state, &why);
@@ -539,6 +592,7 @@ static void start_list(struct request *req, bool in_path)
         reply_problem(req, err, &why);
         return;
     }
+
     if (req->accepts == MEDIA_JSON)
         buf_append_string(&req->out, "{\"deletes\":[");
     else if (req->accepts == MEDIA_CSV)

@@ -37,6 +37,8 @@ static bool has_applied(const struct request *req, const struct node_slot *slot,
     return false;
 }
 
+/* Writes the slot's voters and learners that are known to have applied log_index or, if `applied` is false, the
+ * others. */
 static void write_nodes(struct request *req, const struct node_slot *slot, uint64_t log_index, bool applied)
 {
     struct buf *out = &req->out;
@@ -58,6 +60,7 @@ void delete_reply_write_replicas(struct request *req, uint64_t log_index)
     bool has_slot = node_get_slot_without_counts(http_node(req->http), req->slot, slot);
     assert(has_slot);
     (void)has_slot;
+
     write_nodes(req, slot, log_index, true);
     write_nodes(req, slot, log_index, false);
 }

@@ -50,6 +50,7 @@ static enum err bad_range(uint64_t start, uint64_t end, struct why *why)
                    (unsigned long long)start, (unsigned long long)end);
 }
 
+/* Reads a whole number of at least min. value is NULL if the member is missing; name is for the error. */
 static enum err read_seq(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret, struct why *why)
 {
     if (value == NULL || value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < (int64_t)min)
@@ -76,6 +77,7 @@ static void keep_ranges(struct request *req, struct delete_state *state, const s
     state->request.ranges_count = (uint32_t)ranges->count;
 }
 
+/* Reads the member `ranges` or, if are_ranges is false, `seqs`. Only the ranges of a plan (read_form) may be empty. */
 static enum err read_list(struct request *req, const struct jvalue *list, bool are_ranges, struct delete_state *state,
                           struct why *why)
 {
@@ -85,6 +87,7 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     if (list->count > DELETE_RANGES_MAX)
         return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %u are allowed", name, list->count,
                        DELETE_RANGES_MAX);
+
     struct ranges ranges;
     enum err err = OK;
     ranges_init(&ranges);
@@ -99,6 +102,7 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
         if (err == OK)
             ranges_add(&ranges, range.start, are_ranges ? range.end : range.start);
     }
+
     if (err == OK)
         keep_ranges(req, state, &ranges);
     ranges_done(&ranges);
@@ -149,6 +153,8 @@ static bool has(const struct jvalue *body, const char *name)
     return jvalue_find(body, name) != NULL;
 }
 
+/* Reads which messages the body selects. It must use exactly one form. But `keep` and `before` may come with
+ * `ranges`: that is a "plan", the ranges that an earlier dry run has found, and these are then deleted. */
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
     bool range = has(body, "start_seq") || has(body, "end_seq");
@@ -160,15 +166,18 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
                        "'seqs', 'keep' and 'before', but has %d",
                        forms);
+
     if (range) {
         struct range one = {0, 0};
         enum err read = read_range(body, &one, why);
         set_range(req, state, one.start, one.end);
         return read;
     }
+
     enum err err = has(body, "ranges") ? read_list(req, jvalue_find(body, "ranges"), true, state, why) : OK;
     if (err != OK || (has(body, "ranges") && !state->request.has_plan))
         return err;
+
     if (has(body, "seqs"))
         return read_list(req, jvalue_find(body, "seqs"), false, state, why);
     if (has(body, "keep")) {
@@ -203,6 +212,7 @@ static void write_ids(struct request *req, const struct delete_parts *parts)
     buf_put_u8(&req->out, ']');
 }
 
+/* Replies to a delete that has succeeded. log_index is that of its record; 0: there is none, as after a dry run. */
 static void write_result(struct request *req, const struct delete_state *state, const struct msg_delete_result *result,
                          uint64_t log_index)
 {
@@ -214,17 +224,20 @@ static void write_result(struct request *req, const struct delete_state *state, 
     else
         buf_printf(out, "\"%u-%llu\"", req->slot, (unsigned long long)log_index);
     write_ids(req, &state->parts);
+
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     jwrite_member_u64(out, "start_seq", result->start_seq);
     jwrite_member_u64(out, "end_seq", result->end_seq);
     delete_reply_write_ranges(out, "ranges", result->ranges, result->ranges_count);
+
     jwrite_member_u64(out, "deleted_count", result->deleted_count);
     jwrite_member_u64(out, "already_deleted_count", result->already_deleted);
     delete_reply_write_purged(out, log_index != 0);
     jwrite_member_u64(out, "first_seq", result->first_seq);
     jwrite_member_u64(out, "last_seq", result->last_seq);
     jwrite_member_bool(out, "dry_run", state->dry_run);
+
     jwrite_member_u64(out, "slot", req->slot);
     if (log_index == 0) {
         jwrite_member_null(out, "log_index");
@@ -234,6 +247,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
         jwrite_member_u64(out, "deleted_at", result->deleted_at_ms);
         delete_reply_write_replicas(req, log_index);
     }
+
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -248,6 +262,7 @@ static void write_unfinished(struct request *req, const struct delete_state *sta
                                                         : "the messages may or may not be deleted");
     /* the log of internal errors needs the original cause */
     bool is_broken = err_kind(req->call.err) == ERR_KIND_BROKEN;
+
     reply_problem_begin(req, req->call.err, is_broken ? &req->call.why : &why);
     jwrite_member_u64(&req->out, "slot", req->slot);
     delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
@@ -266,6 +281,7 @@ static void write_refusal(struct request *req, enum err err, struct why *why, co
         reply_problem_end(req);
         return;
     }
+
     if (err == ERR_END_BEYOND_LAST)
         why_set(why, err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
                 (unsigned long long)last_seq);
@@ -281,10 +297,12 @@ static void delete_done(struct request *req)
     struct msg_result *result = req->call.result;
     enum err_kind kind = err_kind(req->call.err);
     reply_set_applied(req, req->call.applied_index);
+
     if (kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN || (req->call.err != OK && state->parts.count > 0)) {
         write_unfinished(req, state);
         return;
     }
+
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
@@ -292,6 +310,7 @@ static void delete_done(struct request *req)
      * describes. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
+
     if (result->deleted.err != OK)
         write_refusal(req, result->deleted.err, &(struct why){.err = OK}, &result->deleted);
     else
@@ -316,7 +335,8 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-/* Refuses a delete of given seqs in a forgotten channel, after its demand has reached the seal. */
+/* Refuses a delete of given seqs in a forgotten channel. Its command was sent only to record the request in the
+ * channel's seal (store/forgotten.h), so that no undo brings these messages back. */
 static void refuse_beyond_last(struct request *req)
 {
     if (reply_calls_error(req))
@@ -325,6 +345,7 @@ static void refuse_beyond_last(struct request *req)
     write_refusal(req, ERR_END_BEYOND_LAST, &(struct why){.err = OK}, &(struct msg_delete_result){.last_seq = 0});
 }
 
+/* Continues after the read that has resolved the request into ranges: replies, or sends the delete. */
 static void delete_resolved(struct request *req)
 {
     struct delete_state *state = req->state;
@@ -332,6 +353,7 @@ static void delete_resolved(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     const struct msg_delete_result *preview = &answer.preview;
     if (err == OK && state->if_match.kind != ETAG_NONE)
@@ -345,6 +367,7 @@ static void delete_resolved(struct request *req)
     bool has_demand = is_read && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
         state->parts.origin.demand = preview->demand;
+
     if (err != OK && has_demand)
         delete_parts_send(req, &state->parts, refuse_beyond_last);
     else if (err != OK)
@@ -364,6 +387,7 @@ static bool needs_read(const struct delete_state *state)
            state->if_match.kind != ETAG_NONE;
 }
 
+/* Starts a delete that has been parsed into state. If parsing has failed with err, replies with that. */
 static void start(struct request *req, struct delete_state *state, enum err err, struct why *why)
 {
     if (err == OK)
@@ -372,11 +396,13 @@ static void start(struct request *req, struct delete_state *state, enum err err,
         reply_problem(req, err, why);
         return;
     }
+
     if (!needs_read(state)) {
         state->parts.is_unchecked = true;
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
+
     state->request.channel = req->channel;
     req->is_long = delete_parts_is_long(&state->request);
     request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
@@ -406,6 +432,7 @@ void delete_range_run(struct request *req)
                       start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
         err = bad_range(start_seq, end_seq, &why);
+
     if (err == OK)
         set_range(req, state, start_seq, end_seq);
     start(req, state, err, &why);

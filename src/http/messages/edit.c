@@ -22,6 +22,7 @@ struct edit_state {
     uint64_t message_id;
 };
 
+/* Parses a JSON body. An error in the payload is stored in item, and the function then returns OK. */
 static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, bool *ret_erases,
                           struct why *why)
 {
@@ -31,9 +32,11 @@ static enum err read_json(struct request *req, struct message_input *item, struc
         if (query_has(&req->query, members[i]))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' is only allowed in the query if the body is not JSON",
                            members[i]);
+
     enum err err = jvalue_parse(req->body, 1, &req->arena, &body, why);
     if (err != OK || message_input_read_json(req, body, false, item) != OK)
         return err;
+
     err = json_fields_bool(body, "erase", ret_erases, why);
     if (err == OK)
         err = json_fields_texts(body, delete_origin_given(&edit->origin), why);
@@ -42,6 +45,7 @@ static enum err read_json(struct request *req, struct message_input *item, struc
     return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
 }
 
+/* Builds state->command from the body and the query. */
 static enum err read_command(struct request *req, struct edit_state *state, struct why *why)
 {
     struct command *ret = &state->command;
@@ -57,6 +61,8 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
         *why = *item.why;
         return item.err;
     }
+
+    /* An edit must name the version that it replaces, so that a late retry cannot bring a replaced payload back. */
     bool has_etag = req->headers.if_match != NULL && strcmp(req->headers.if_match, "*") != 0;
     state->has_version = edit->expected_version != 0;
     if (err == OK && !state->has_version && !has_etag)
@@ -64,10 +70,12 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
                       "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
                       "message as 'If-Match'");
     edit->expected_version = MAX(edit->expected_version, 1); /* with only If-Match, message_read sets the real value */
+
     if (err == OK)
         err = query_bool(&req->query, "erase", &erases, why);
     if (err == OK)
         err = query_texts(&req->query, delete_origin_given(&edit->origin), why);
+
     ret->kind = COMMAND_EDIT;
     ret->flags = erases ? COMMAND_ERASE : 0;
     edit->channel = req->channel;
@@ -98,9 +106,12 @@ static void write_result(struct request *req, const struct msg_edit_result *resu
     const struct edit_state *state = req->state;
     struct msg_message edited = {.message_id = state->message_id};
     struct buf *out = &req->out;
+
+    /* A message's ETag depends only on its id and its last edit. */
     edited.body.edits = (uint32_t)(result->version - 1);
     edited.body.edited_ms = result->edited_ms;
     etag_set_message(req, &edited, false);
+
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
@@ -122,6 +133,7 @@ static void edit_done(struct request *req)
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
+
     if (result->edited.err == ERR_HELD)
         held_problem(req, result->deleted.hold, "the message was not edited");
     else if (result->edited.err != OK)
@@ -131,6 +143,7 @@ static void edit_done(struct request *req)
     msg_result_free(result);
 }
 
+/* Continues after the message was read: refuses an edit that is sure to fail, or sends the command. */
 static void message_read(struct request *req)
 {
     struct edit_state *state = req->state;
@@ -139,16 +152,20 @@ static void message_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     uint64_t version = message_version(&answer.message.body);
     bool matches = etag_matches_message(req, &answer.message);
     if (!state->has_version)
         edit->expected_version = matches ? version : version - 1;
+
+    /* Two edits can succeed: the one that replaces the current version, and a retry of the one that made it. */
     bool is_repeated = version > 1 && version == edit->expected_version + 1 &&
                        bytes_is_equal(answer.message.body.payload, edit->payload);
     bool is_next = matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
@@ -156,6 +173,7 @@ static void message_read(struct request *req)
         refuse(req, ERR_VERSION_MISMATCH, version);
         return;
     }
+
     state->message_id = answer.message.message_id;
     request_prepare_command(req, &req->call, req->slot, command_encode(&state->command));
     request_wait_calls(req, &req->call, 1, edit_done);
@@ -165,6 +183,8 @@ void edit_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct edit_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+
+    /* An edit deletes one payload and writes another. The route has checked only the role for deleting. */
     enum err err = access_check_channel_role(req, ROLE_WRITE, &why);
     if (err == OK)
         err = read_command(req, state, &why);
@@ -172,6 +192,7 @@ void edit_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     request_ask(req, MSG_QUERY_MESSAGE)->number = req->number;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, message_read);

@@ -42,9 +42,12 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
     char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
+
+    /* etag_read accepts a missing header, "*", and the ETag of a channel, which is what a send returns. */
     struct etag sent;
     if (etag_read(req, &sent, NULL) == OK)
         return sent.kind != ETAG_EXACT || (sent.last_seq == message->seq && message->body.edits == 0);
+
     format_message(of_json, sizeof(of_json), message, false);
     format_message(of_raw, sizeof(of_raw), message, true);
     return strcmp(req->headers.if_match, of_json) == 0 || strcmp(req->headers.if_match, of_raw) == 0;
@@ -55,9 +58,11 @@ enum err etag_add_condition(const struct etag *etag, struct command_part *part, 
     part->expects_message = etag->kind == ETAG_ANY;
     if (etag->kind != ETAG_EXACT)
         return OK;
+
     if (part->has_expected_last_seq && part->expected_last_seq != etag->last_seq)
         return why_set(why, ERR_BAD_PARAMETER, "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
                        (unsigned long long)part->expected_last_seq, (unsigned long long)etag->last_seq);
+
     part->has_expected_last_seq = part->has_expected_delete_version = true;
     part->expected_last_seq = etag->last_seq;
     part->expected_delete_version = etag->delete_version;
@@ -75,6 +80,7 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
         ret->kind = ETAG_ANY;
         return OK;
     }
+
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;

@@ -18,6 +18,7 @@ void events_write_retry(struct request *req)
         buf_append_string(&req->out, "retry: 1000\n\n");
 }
 
+/* Writes text between two fixed strings, or nothing at all if text is empty. */
 static void write_between(struct buf *out, const char *before, struct bytes text, const char *after)
 {
     if (text.len == 0)

@@ -21,6 +21,7 @@ struct export
     struct stream_query reader;
 };
 
+/* Writes the line for a range of seqs without readable messages. `what` is the name of its only member. */
 static void write_hole(struct buf *out, const char *what, struct range hole)
 {
     buf_printf(out, "{\"%s\":{", what);
@@ -29,6 +30,7 @@ static void write_hole(struct buf *out, const char *what, struct range hole)
     buf_append_string(out, "}}\n");
 }
 
+/* Writes the messages of a page. Each deleted or damaged range comes before the first message that follows it. */
 static void write_page(struct export *export, const struct msg_page *page, struct buf *out)
 {
     uint32_t holes_at = 0, damaged_at = 0;
@@ -72,11 +74,13 @@ static enum stream_next export_more(struct request *req)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
+
     if (export->next == 0) {
         export->is_done = true;
         write_end(export, &req->out);
         return STREAM_WROTE;
     }
+
     bool waits;
     export->reader.queries_count = 1;
     export->reader.queries[0] = (struct msg_query){.kind = MSG_QUERY_PAGE,
@@ -94,6 +98,7 @@ static enum stream_next export_more(struct request *req)
                   LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
         return STREAM_BREAKS;
     }
+
     const struct msg_page *page = &export->reader.answers[0].page;
     write_page(export, page, &req->out);
     export->next = page->more ? page->next_seq : 0;
@@ -107,6 +112,7 @@ static void export_begin(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     struct msg_channel channel = answer.channel;
     if (err == OK)
@@ -115,10 +121,13 @@ static void export_begin(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
+    /* The end is fixed now, so that the export ends even if the channel keeps growing. */
     if (export->to == 0 || export->to > channel.last_seq)
         export->to = channel.last_seq;
     if (export->next > export->to)
         export->next = 0;
+
     reply_set_applied(req, channel.applied_index);
     export->reader.may_forward = export->options.consistency != NODE_LOCAL;
     request_stream(req, MEDIA_NDJSON, export_more, export);
@@ -138,6 +147,7 @@ void export_run(struct request *req)
     if (err == OK && export->to != 0 && export->next > export->to)
         err = why_set(&why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)export->next, (unsigned long long)export->to);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -105,6 +105,7 @@ static void write_numbers(struct buf *out, const struct range *ranges, uint32_t 
     buf_put_u8(out, ']');
 }
 
+/* Writes one event of a slot's batch to the stream. */
 static void write_event(struct request *req, uint32_t slot, const struct feed_event *event)
 {
     static const char *const names[] = {
@@ -127,14 +128,18 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     event_end(req);
 }
 
+/* Writes a `cursor` event: where the client can continue, which slots are unavailable, and whether it has caught up. */
 static void write_cursor(struct request *req, const struct feed *feed)
 {
     struct buf encoded = BUF_INIT, text = BUF_INIT;
     feed_cursor_encode(&encoded, &feed->cursor);
     base64url_append(&text, buf_bytes(&encoded));
+
+    /* Only Server-Sent Events need the cursor as their id, which a browser sends back in Last-Event-ID. */
     struct buf *out = event_begin(req, "cursor", req->accepts == MEDIA_EVENTS ? buf_bytes(&text) : BYTES_NONE);
     buf_put_u8(out, '{');
     jwrite_member_string(out, "cursor", buf_bytes(&text));
+
     jwrite_key(out, "unavailable_slots");
     buf_put_u8(out, '[');
     bool is_caught_up = true;
@@ -146,19 +151,23 @@ static void write_cursor(struct request *req, const struct feed *feed)
         }
     }
     buf_put_u8(out, ']');
+
     jwrite_member_bool(out, "caught_up", is_caught_up);
     buf_put_u8(out, '}');
     event_end(req);
+
     buf_done(&encoded);
     buf_done(&text);
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
+/* Returns the timeout for the next READ of a slot. */
 static uint64_t patience_ms(struct request *req, const struct lane *lane)
 {
     return MIN((uint64_t)PATIENCE_MS * (lane->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
 }
 
+/* Marks a slot as unavailable. It is not read again for pause_ms. */
 static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 {
     struct lane *lane = &feed->lanes[slot];
@@ -168,6 +177,7 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
     lane->rested_ms = clock_mono_ms() + pause_ms;
 }
 
+/* Sets the query to continue where the stream stands in the query's slot. */
 static void set_progress(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
@@ -176,6 +186,7 @@ static void set_progress(struct feed *feed, struct feed_query *query)
         query->progress.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
 }
 
+/* Adds a READ of one slot to the round. With max_items 0, the query only validates the cursor. */
 static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
 {
     struct msg_query *query = &feed->queries[feed->asked];
@@ -187,6 +198,7 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
                                          .max_bytes = BATCH_BYTES,
                                          .may_scan = may_scan}};
     set_progress(feed, &query->feed);
+
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->read.queries = query;
     call->read.queries_count = 1;
@@ -194,12 +206,14 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
         call->deadline_ms = clock_mono_ms() + patience_ms(req, &feed->lanes[slot]);
 }
 
+/* Gets the batch for a READ that has ended. *ret is allocated in arena, and is not changed after an error. */
 static enum err read_batch(struct request *req, const struct node_call *call, struct arena *arena,
                            struct feed_batch *ret, struct why *why)
 {
     struct msg_answer answer;
     if (call->err != OK)
         return why_set(why, call->err, "%s", call->why.text);
+
     enum err err = node_answer(http_node(req->http), call, 0, arena, &answer, why);
     if (err == OK && answer.feed.next.scan.phase != FEED_NO_SCAN && answer.feed.next.scan.slot != call->slot)
         return why_set(why, ERR_BAD_FORMAT, "the answer for slot %u is of another slot", call->slot);
@@ -208,11 +222,13 @@ static enum err read_batch(struct request *req, const struct node_call *call, st
     return err;
 }
 
+/* Returns whether a query has refused the client's cursor. Trying again would not help then. */
 static bool is_cursor_wrong(enum err err)
 {
     return err == ERR_BAD_PARAMETER || err == ERR_UNKNOWN_HISTORY;
 }
 
+/* Moves the cursor and the slot's lane past a batch that was written. */
 static void advance(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
 {
     struct lane *lane = &feed->lanes[call->slot];
@@ -220,12 +236,15 @@ static void advance(struct feed *feed, const struct node_call *call, const struc
     feed->has_moved |=
         batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0 || batch->more || lane->is_behind;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
+
+    /* The cursor has no channel names, so the stream keeps the name at which a scan continues. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
         feed->scan_type = batch->next.at.type;
         feed->scan_id_len = batch->next.at.id.len;
         if (feed->scan_id_len > 0)
             memcpy(feed->scan_id, batch->next.at.id.data, feed->scan_id_len);
     }
+
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .rested_ms = batch->more ? 0 : now_ms + GATHER_MS,
                           .due_ms = now_ms + CHECK_EVERY_MS,
@@ -234,6 +253,7 @@ static void advance(struct feed *feed, const struct node_call *call, const struc
                           .is_remote = call->answer != NULL};
 }
 
+/* Writes the next batch of a call's slot. Returns an error only for a wrong cursor; other errors pause the slot. */
 static enum err take_call(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct arena arena;
@@ -242,10 +262,12 @@ static enum err take_call(struct request *req, struct feed *feed, const struct n
     enum err err = read_batch(req, call, &arena, &batch, why);
     for (uint32_t i = 0; i < batch.count; i++)
         write_event(req, call->slot, &batch.events[i]);
+
     if (err == OK)
         advance(feed, call, &batch);
     else
         note_failure(feed, call->slot, call->err == OK ? PATIENCE_MS : patience_ms(req, &feed->lanes[call->slot]));
+
     arena_done(&arena);
     return is_cursor_wrong(err) ? err : OK;
 }
@@ -267,11 +289,14 @@ static bool has_answer_left(const struct feed *feed)
     return false;
 }
 
+/* Ends the round, and chooses the width of the next. If some slots did not get their turn, the next round begins
+ * with them and is narrower, so that fewer READs are wasted. Otherwise the width doubles, up to ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
     if (feed->turn < feed->asked)
         feed->next_slot = feed->calls[feed->turn].slot;
     feed->width = feed->turn < feed->asked ? feed->turn + 1 : MIN(2 * feed->width, ROUND_SLOTS);
+
     for (uint32_t i = 0; i < feed->asked; i++)
         node_call_free_result(&feed->calls[i]);
     feed->asked = feed->turn = 0;
@@ -284,6 +309,8 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     if (feed->turn == 0)
         feed->round_end_ms = clock_mono_ms() + ROUND_MS;
     bool has_time = feed->turn == 0 || clock_mono_ms() < feed->round_end_ms;
+
+    /* Every slot gets a first turn, for its READ. Later turns are for the slots that can be read again without one. */
     for (uint32_t i = 0; has_time && err == OK && i < feed->asked && req->out.len < PART_BYTES; i++, feed->turn++) {
         uint32_t at = feed->turn % feed->asked;
         if (feed->turn >= feed->asked && !can_repeat(feed, &feed->calls[at]))
@@ -292,6 +319,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         err = take_call(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]);
     }
+
     bool has_more = feed->turn < feed->asked;
     for (uint32_t i = 0; i < feed->asked; i++)
         has_more |= can_repeat(feed, &feed->calls[i]);
@@ -300,6 +328,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     return err;
 }
 
+/* Returns whether a slot may have events that the stream has not sent. */
 static bool has_changes(struct request *req, const struct feed *feed, uint32_t slot)
 {
     const struct lane *lane = &feed->lanes[slot];
@@ -318,6 +347,7 @@ static bool can_begin_scan(struct feed *feed)
     return scan->phase == FEED_NO_SCAN;
 }
 
+/* Prepares the READs of the next round, and counts them in feed->asked. That stays 0 if no slot needs a read. */
 static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint32_t count = feed->cursor.slot_count, first = feed->next_slot;
@@ -332,6 +362,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
             lane->rested_ms = now_ms + LEADERLESS_MS;
             continue;
         }
+
         add_call(req, feed, slot, BATCH_ITEMS, lane->needs_scan);
         may_scan &= !lane->needs_scan;
         feed->next_slot = (slot + 1) % count;
@@ -363,15 +394,20 @@ static enum err check_access(struct request *req, const struct feed *feed, struc
     return access_check_selection(req, &selection, why);
 }
 
+/* Writes the next part of the stream, or waits for the reads of a round or for changes. */
 static enum stream_next feed_more(struct request *req)
 {
     struct feed *feed = req->stream_state;
     struct why why = {.err = OK};
+
+    /* Access is checked for each part, because the tokens may have been reloaded. */
     if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
         return STREAM_ENDS;
+
     enum err err = feed->asked > 0 ? continue_round(req, feed, &why) : OK;
     if (err != OK)
         return events_fail(req, err, &why);
+
     uint64_t now_ms = clock_mono_ms();
     if (feed->shown_ms == 0)
         events_write_retry(req);
@@ -380,10 +416,12 @@ static enum stream_next feed_more(struct request *req)
         feed->has_moved = false;
         feed->shown_ms = now_ms;
     }
+
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (feed->asked > 0)
         return STREAM_AGAIN;
+
     begin_round(req, feed, now_ms);
     if (feed->asked > 0)
         request_wait_calls(req, feed->calls, feed->asked, NULL);
@@ -402,6 +440,7 @@ static enum err take_check(struct request *req, struct feed *feed, const struct 
     uint64_t now_index = err == OK ? batch.applied_index : node_applied_index(http_node(req->http), call->slot);
     if (err != OK && (is_cursor_wrong(err) || (feed->begins_now && now_index == 0)))
         return err;
+
     feed->lanes[call->slot].failures = 0;
     if (feed->begins_now)
         feed->cursor.slots[call->slot].index = now_index;
@@ -412,6 +451,8 @@ static enum err take_check(struct request *req, struct feed *feed, const struct 
     return OK;
 }
 
+/* Validates the cursor in all slots, ROUND_SLOTS at a time, and then starts the stream. It runs again when each
+ * group of READs has ended. */
 static void check_slots(struct request *req)
 {
     struct feed *feed = req->state;
@@ -419,13 +460,17 @@ static void check_slots(struct request *req)
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->asked; i++)
         err = take_check(req, feed, &feed->calls[i], &why);
+
+    /* If no slot has answered within the short timeout, try them all once more with the full one. */
     if (feed->next_slot == feed->cursor.slot_count && !feed->has_answer && !feed->is_patient) {
         feed->is_patient = true;
         feed->next_slot = 0;
     }
+
     for (feed->asked = 0; feed->next_slot < feed->cursor.slot_count && feed->asked < ROUND_SLOTS; feed->next_slot++)
         if (feed->cursor.slots[feed->next_slot].is_included)
             add_call(req, feed, feed->next_slot, 0, false);
+
     if (err == OK && feed->asked == 0 && !feed->has_answer)
         err = why_set(&why, ERR_NO_LEADER, "no slot of the feed can be read now");
     if (err != OK) {
@@ -459,11 +504,13 @@ static enum err read_slots(struct bytes text, uint32_t slot_count, bool *ret, st
     return OK;
 }
 
+/* Narrows the cursor to the slots of the parameter `slots`, if there is one. */
 static enum err choose_slots(struct request *req, struct feed_cursor *cursor, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "slots", &text))
         return OK;
+
     bool *is_wanted = arena_zero(&req->arena, cursor->slot_count * sizeof(*is_wanted));
     enum err err = read_slots(text, cursor->slot_count, is_wanted, why);
     for (uint32_t slot = 0; err == OK && slot < cursor->slot_count; slot++) {
@@ -471,17 +518,20 @@ static enum err choose_slots(struct request *req, struct feed_cursor *cursor, st
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has no place in slot %u, which 'slots' lists", slot);
         cursor->slots[slot].is_included = is_wanted[slot];
     }
+
     if (!cursor->slots[cursor->scan.slot].is_included)
         cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
     return err;
 }
 
+/* Replaces feed->cursor, which is new, by the client's cursor. Both must have the same cluster and filter. */
 static enum err read_cursor(struct request *req, struct feed *feed, struct bytes text, struct why *why)
 {
     struct feed_cursor fresh = feed->cursor;
     struct bytes encoded;
     if (!base64url_decode(text, &req->arena, &encoded))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
+
     enum err err = feed_cursor_decode(encoded, fresh.slot_count, &req->arena, &feed->cursor, why);
     if (err == OK && feed->cursor.cluster != fresh.cluster)
         return why_set(why, ERR_UNKNOWN_HISTORY,
@@ -503,10 +553,12 @@ static enum err read_start(struct request *req, struct feed *feed, struct why *w
         return why_set(why, ERR_BAD_PARAMETER, "'from' must be 'now' or 'start'");
     if (has_from && has_cursor)
         return why_set(why, ERR_BAD_PARAMETER, "'from' and 'cursor' cannot be used together");
+
     if (last_id != NULL && last_id[0] != '\0')
         return read_cursor(req, feed, bytes_of_string(last_id), why);
     if (has_cursor)
         return read_cursor(req, feed, cursor, why);
+
     feed->begins_now = is_now;
     feed->cursor.origin = is_now ? FEED_FROM_NOW : FEED_FROM_START;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++)
@@ -526,9 +578,11 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
         err = check_access(req, feed, why);
     if (err != OK)
         return err;
+
     feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
     if (feed->cursor.cluster == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+
     err = read_start(req, feed, why);
     return err == OK ? choose_slots(req, &feed->cursor, why) : err;
 }
@@ -544,6 +598,7 @@ void feed_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
     feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
     feed->width = ROUND_SLOTS;

@@ -34,6 +34,7 @@ static struct holds_state *new_state(struct request *req, request_handler *decid
     return state;
 }
 
+/* Starts a scan of the slots with linearizable reads. */
 static void start_scan(struct request *req, struct slot_scan scan)
 {
     struct holds_state *state = req->state;
@@ -42,6 +43,7 @@ static void start_scan(struct request *req, struct slot_scan scan)
     slot_scan_start(req);
 }
 
+/* Writes a member with a string, or with null if text is empty. */
 static void write_text(struct buf *out, const char *name, struct bytes text)
 {
     if (text.len > 0)
@@ -79,6 +81,7 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
+/* Notes the revision of one slot's rules and holds. A slot that cannot be read does not fail the list. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct holds_state *state = (struct holds_state *)scan;
@@ -93,6 +96,8 @@ static enum err take_revision(struct request *req, struct slot_scan *scan, struc
     return OK;
 }
 
+/* Replies with all holds. A hold is `complete` if every slot has it. That is null if it depends on a slot that could
+ * not be read. */
 static void write_list(struct request *req)
 {
     const struct holds_state *state = req->state;
@@ -121,6 +126,7 @@ static void list(struct request *req)
         write_list(req);
         return;
     }
+
     start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                        .left = 1,
                                        .ask = ask_revision,
@@ -137,6 +143,7 @@ void holds_run(struct request *req)
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
 
+/* Asks a slot for the channels that the hold may cover. The query has only a prefix, so add_channels filters again. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct holds_state *state = (const struct holds_state *)scan;
@@ -150,6 +157,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
         ret->channels.after = state->after;
 }
 
+/* Adds the channels that the hold covers to the counts, and notes where the slot's list continues. */
 static void add_channels(struct holds_state *state, const struct msg_channels *found)
 {
     struct selection filter = hold_filter(&state->hold);
@@ -161,6 +169,7 @@ static void add_channels(struct holds_state *state, const struct msg_channels *f
         state->messages += channel->message_count;
         state->bytes += channel->bytes;
     }
+
     state->update.scan.more = found->more;
     state->after = (struct channel){0};
     if (found->more) {
@@ -193,6 +202,7 @@ static void write_counts(struct request *req)
     end_reply(req);
 }
 
+/* Starts the dry run of setting a hold: counts the channels and messages that it would cover. */
 static void count(struct request *req)
 {
     start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
@@ -211,7 +221,8 @@ static void audit_text(struct request *req, struct buf *fields, const char *name
         buf_printf(fields, " %s=%s", name, LOG_QUOTED(arena_string(&req->arena, text)));
 }
 
-/* Adds the filter and the reason to the request's line in the audit log. After a hold is lifted, nothing else has them. */
+/* Adds the filter and the reason to the request's line in the audit log. After a hold is lifted, nothing else has
+ * them. */
 static void audit(struct request *req, const struct hold *hold, struct bytes reason, bool is_dry_run)
 {
     struct buf fields = BUF_INIT;
@@ -222,10 +233,12 @@ static void audit(struct request *req, const struct hold *hold, struct bytes rea
     audit_text(req, &fields, "reason", reason);
     if (is_dry_run)
         buf_append_string(&fields, " dry_run=true");
+
     req->audit_fields = arena_string(&req->arena, buf_bytes(&fields));
     buf_done(&fields);
 }
 
+/* Returns whether `hold` has the filter and the reason of `old`, as the retry of a PUT does. */
 static bool is_repeated(const struct hold *old, const struct hold *hold)
 {
     return old->channel_type.encoded == hold->channel_type.encoded &&
@@ -233,6 +246,7 @@ static bool is_repeated(const struct hold *old, const struct hold *hold)
            bytes_is_equal(old->channel_id, hold->channel_id) && bytes_is_equal(old->reason, hold->reason);
 }
 
+/* Decides a PUT, after the holds were read from slot 0. */
 static void set(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -247,11 +261,13 @@ static void set(struct request *req)
     else if (!exists && holds->count == HOLDS_MAX)
         why_set(&why, ERR_CONFLICT, "there are %d holds, and no more are allowed: replace some by one for a prefix",
                 HOLDS_MAX);
+
     if (why.err != OK) {
         reply_problem(req, why.err, &why);
     } else if (state->is_dry_run) {
         count(req);
     } else if (exists) {
+        /* This is a retry. Slot 0 has the hold, but other slots may still lack it. */
         state->hold = holds->items[at];
         rules_update_copy(req);
     } else {
@@ -290,11 +306,13 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
         err = json_fields_bool(body, "dry_run", &state->is_dry_run, why);
     if (err != OK)
         return err;
+
     struct selection filter = hold_filter(hold);
     if (is_all == (fields_present(selection_fields(&filter)) != 0))
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have either \"all\":true, or at least one of 'channel_type', 'channel_id' and "
                        "'channel_prefix'");
+
     hold->name = req->name;
     hold->operator_name = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
     hold->set_ms = node_time_ms(http_node(req->http));
@@ -306,15 +324,18 @@ void hold_put_run(struct request *req)
     struct why why = {.err = OK};
     struct holds_state *state = new_state(req, set);
     state->update.done = was_set;
+
     enum err err = read_body(req, state, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     audit(req, &state->hold, state->hold.reason, state->is_dry_run);
     rules_update_begin(req);
 }
 
+/* Replies to the dry run of lifting a hold, with what would expire without it. */
 static void write_expired(struct request *req)
 {
     const struct holds_state *state = req->state;
@@ -325,6 +346,7 @@ static void write_expired(struct request *req)
     end_reply(req);
 }
 
+/* Decides a DELETE, after the holds were read from slot 0. */
 static void lift(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -332,6 +354,7 @@ static void lift(struct request *req)
     bool exists;
     uint32_t at = holds_find(holds, req->name, &exists);
     state->hold = exists ? holds->items[at] : (struct hold){0};
+
     if (!exists) {
         rules_update_copy(req); /* also for a dry run, because 404 must mean that no slot has the hold */
     } else if (state->is_dry_run) {
@@ -350,6 +373,7 @@ static void was_lifted(struct request *req)
         end_reply(req);
         return;
     }
+
     struct why why;
     why_set(&why, ERR_NOT_FOUND, "there is no hold '%.*s'", (int)req->name.len, (const char *)req->name.data);
     reply_problem(req, ERR_NOT_FOUND, &why);
@@ -361,6 +385,7 @@ void hold_delete_run(struct request *req)
     struct bytes reason = BYTES_NONE;
     struct holds_state *state = new_state(req, lift);
     state->update.done = was_lifted;
+
     enum err err = hold_check_name(req->name, &why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", &state->is_dry_run, &why);
@@ -372,6 +397,7 @@ void hold_delete_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     audit(req, &(struct hold){0}, reason, state->is_dry_run);
     rules_update_begin(req);
 }

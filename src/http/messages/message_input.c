@@ -17,6 +17,7 @@
 #include "text/times.h"
 #include "text/words.h"
 
+/* Stores an error in item, and returns it. format takes the name, and may then take the two numbers. */
 static enum err fault(struct request *req, struct message_input *item, enum err err, const char *format,
                       const char *name, unsigned long long number, unsigned long long limit)
 {
@@ -25,6 +26,7 @@ static enum err fault(struct request *req, struct message_input *item, enum err 
     return why_set(item->why, err, format, name, number, limit);
 }
 
+/* Stores the error "'<name>' must be <wanted>" in item, and returns it. */
 static enum err wrong_type(struct request *req, struct message_input *item, const char *name, const char *wanted)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
@@ -32,6 +34,7 @@ static enum err wrong_type(struct request *req, struct message_input *item, cons
     return why_set(item->why, ERR_BAD_PARAMETER, "'%s' must be %s", name, wanted);
 }
 
+/* Stores a copy of why in item as its error, and returns that error. */
 static enum err keep_why(struct request *req, struct message_input *item, const struct why *why)
 {
     item->why = arena_alloc(&req->arena, sizeof(*item->why));
@@ -51,6 +54,7 @@ static enum err check_name(struct request *req, struct message_input *item, cons
     return OK;
 }
 
+/* Reads an optional string member of at most max bytes without control characters. */
 static enum err read_name(struct request *req, struct message_input *item, const struct jvalue *object,
                           const char *name, size_t max, struct bytes *ret)
 {
@@ -106,10 +110,12 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     const struct jvalue *payload = jvalue_find(object, "payload");
     if (payload == NULL)
         return fault(req, item, ERR_BAD_PARAMETER, "'%s' is missing", "payload", 0, 0);
+
     uint8_t *encoding = &item->message.payload_encoding;
     enum err err = read_encoding(req, item, jvalue_find(object, "payload_encoding"), payload, encoding);
     if (err != OK)
         return err;
+
     if (*encoding == PAYLOAD_UTF8)
         item->message.payload = payload->string;
     else if (*encoding == PAYLOAD_JSON)
@@ -139,6 +145,7 @@ static enum err read_ttl(struct request *req, struct message_input *item, struct
         seconds = ms % 1000 == 0 ? ms / 1000 : 0;
     else if (!number_parse(text, UINT32_MAX, &seconds))
         seconds = 0;
+
     if (seconds == 0)
         return wrong_type(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
     item->message.expire_s = (uint32_t)seconds;
@@ -154,6 +161,7 @@ static enum err read_channel(struct request *req, struct message_input *item, co
         return wrong_type(req, item, "channel_type", "a whole number from 0 to 255");
     if (id == NULL || id->kind != JVALUE_STRING)
         return wrong_type(req, item, "channel_id", "a string");
+
     item->channel = (struct channel){(uint8_t)type->integer, id->string};
     struct why why;
     enum err err = channel_check(item->channel, &why);
@@ -161,6 +169,7 @@ static enum err read_channel(struct request *req, struct message_input *item, co
         err = access_check_channel(req, item->channel, &why);
     if (err != OK)
         return keep_why(req, item, &why);
+
     item->slot = channel_slot(item->channel, node_slot_count(http_node(req->http)));
     return OK;
 }
@@ -194,6 +203,7 @@ static enum err read_history(struct request *req, struct message_input *item, co
         err = read_time_member(object, "expires_at", &expires_ms, why);
     if (err != OK)
         return err;
+
     message->edits = (uint32_t)(version - 1);
     if ((version > 1) != (message->edited_ms != 0))
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' and a 'version' above 1 must be given together");
@@ -201,8 +211,11 @@ static enum err read_history(struct request *req, struct message_input *item, co
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' needs a 'timestamp' that is not after it");
     if (version > 1 && message->edited_ms > node_time_ms(http_node(req->http)))
         return why_set(why, ERR_TIMESTAMP_IN_FUTURE, "'edited_at' is in the future");
+
     if (expires_ms == 0)
         return OK;
+
+    /* A message stores its expiry as whole seconds after its timestamp. */
     uint64_t ttl_ms = expires_ms - sent_ms;
     if (message->expire_s != 0 || sent_ms == 0 || expires_ms <= sent_ms || ttl_ms % 1000 != 0 ||
         ttl_ms / 1000 > UINT32_MAX)
@@ -220,6 +233,8 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     bool has_time = false;
     if (value == NULL)
         return OK;
+
+    /* The body is parsed only down to the members of a message, so this value is still text. */
     enum err err = jvalue_parse(value->raw, 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
         err = json_fields_number(value, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
@@ -230,7 +245,7 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     return err;
 }
 
-/* Reads the members of an imported message. `message_seq` needs the role read, because the message is compared with
+/* Reads the members of an imported message. `message_seq` needs the role `read`, because the message is compared with
  * the one stored at that seq, and the result reveals whether they are equal. */
 static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
 {
@@ -243,6 +258,7 @@ static enum err read_original(struct request *req, struct message_input *item, c
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
     if (err == OK)
         err = read_import_position(req, object, &original->import_position, &why);
+
     if (err == OK && command_original_is_import(original) && item->has_expected_last_seq)
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "'expected_last_seq' cannot be used with 'message_seq' or 'import_position'");
@@ -258,10 +274,13 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     struct command_original *original = &item->original;
     const char *name = arena_string(&req->arena, hole->key);
     original->is_skipped = strcmp(name, "skipped_range") == 0;
+
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (member != hole && !words_has("channel_type channel_id timestamp import_position", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
+
+    /* The body is parsed only down to the members of a message, so the range is still text. */
     enum err err = jvalue_parse(hole->raw, 1, &req->arena, &hole, why);
     if (err == OK && hole->kind == JVALUE_OBJECT)
         err = json_fields_number(hole, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
@@ -272,6 +291,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     if (err == OK && original->seq > original->end_seq)
         err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)original->seq, (unsigned long long)original->end_seq);
+
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
     if (err == OK)
@@ -279,6 +299,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
+/* Clears item, and gives it the channel of the request's path and a random salt. */
 static void begin(struct request *req, struct message_input *item)
 {
     memset(item, 0, sizeof(*item));
@@ -293,6 +314,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     begin(req, item);
     if (value->kind != JVALUE_OBJECT)
         return wrong_type(req, item, "message", "a JSON object");
+
     const struct route *route = req->route;
     struct why why;
     enum err err =
@@ -302,11 +324,13 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
                 "unknown member 'message_id': the server sets it; to store an export, use 'lethectl import'");
     if (err != OK)
         return keep_why(req, item, &why);
+
     err = with_channel ? read_channel(req, item, value) : OK;
     const struct jvalue *hole = jvalue_find(value, "deleted_range");
     hole = hole != NULL ? hole : jvalue_find(value, "skipped_range");
     if (err == OK && hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : keep_why(req, item, &why);
+
     if (err == OK)
         err = read_payload(req, item, value);
     if (err == OK)
@@ -319,6 +343,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         if (no != NULL && no->string.len == 0)
             err = wrong_type(req, item, "client_msg_no", "a string of 1 to 128 bytes");
     }
+
     if (err == OK)
         err = read_expected(req, item, value);
     const struct jvalue *ttl = jvalue_find(value, "ttl");
@@ -331,11 +356,13 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
 {
     begin(req, item);
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
+
     item->message.payload = req->body;
     item->message.payload_encoding = PAYLOAD_BASE64;
     enum err err = check_payload_size(req, item);
     if (err != OK)
         return err;
+
     err = query_text(&req->query, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid, why);
     if (err == OK)
         err = query_text(&req->query, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &item->message.client_msg_no,
@@ -348,6 +375,7 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     struct bytes ttl;
     if (err == OK && query_find(&req->query, "ttl", &ttl))
         err = read_ttl(req, item, ttl);
+
     item->has_expected_last_seq = query_has(&req->query, "expected_last_seq");
     item->err = err;
     return err;
@@ -359,6 +387,7 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
     unsigned long long seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
         given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
+
     *ret_why = (struct why){.err = OK};
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
         why_set(ret_why, result->err, "'timestamp' is %llu, but the last message of the channel has %llu", given_ms,
@@ -391,6 +420,8 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
         jwrite_member_u64(buf, "channel_type", item->channel.type);
         jwrite_member_string(buf, "channel_id", item->channel.id);
     }
+
+    /* Every send needs this, so fixed text and numbers go directly into the buffer. */
     jwrite_comma(buf);
     buf_reserve(buf, RESULT_MAX_BYTES);
     uint8_t *at = buf->data + buf->len;
@@ -400,8 +431,10 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
     at = digits_put(at, result->message_id);
     at = LITERAL_PUT(at, "\"");
     buf->len = (size_t)(at - buf->data);
+
     if (item->message.client_msg_no.len > 0)
         jwrite_member_string(buf, "client_msg_no", item->message.client_msg_no);
+
     buf_reserve(buf, RESULT_MAX_BYTES);
     at = buf->data + buf->len;
     at = LITERAL_PUT(at, ",\"timestamp\":");

@@ -53,6 +53,7 @@ static enum err read_order(struct request *req, bool *ret_descending, struct why
     return OK;
 }
 
+/* Returns an error if the query has both parameters. */
 static enum err refuse_both(const struct query *query, const char *a, const char *b, struct why *why)
 {
     if (query_has(query, a) && query_has(query, b))
@@ -60,6 +61,7 @@ static enum err refuse_both(const struct query *query, const char *a, const char
     return OK;
 }
 
+/* Reads the bounds of the range of seqs. start_seq and end_seq are inclusive, after_seq and before_seq exclusive. */
 static enum err read_bounds(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
@@ -77,6 +79,7 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
         err = query_number(&req->query, "before_seq", 1, HTTP_MAX_INTEGER, &before, why);
     if (err != OK)
         return err;
+
     bool has_after = query_has(&req->query, "after_seq");
     bool has_before = query_has(&req->query, "before_seq");
     uint64_t start_seq = query->from_seq != 0 ? query->from_seq : 1;
@@ -90,6 +93,7 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
                            (unsigned long long)to);
         state->is_empty_window = true;
     }
+
     if (has_after)
         query->from_seq = from;
     if (has_before)
@@ -97,11 +101,13 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     return OK;
 }
 
+/* Parses the parameter `seqs`, a list like "3,7,8". */
 static enum err read_seqs(struct request *req, struct page_state *state, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "seqs", &text))
         return OK;
+
     uint32_t count = 0;
     state->seqs = arena_alloc(&req->arena, HTTP_PAGE_MAX_SEQS * sizeof(*state->seqs));
     size_t start = 0;
@@ -117,6 +123,7 @@ static enum err read_seqs(struct request *req, struct page_state *state, struct 
         state->seqs[count++] = seq;
         start = end + 1;
     }
+
     state->seqs_count = count;
     return OK;
 }
@@ -130,6 +137,7 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
         err = query_text(&req->query, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->from_uid, why);
     if (err != OK)
         return err;
+
     if (query_has(&req->query, "from_uid") && !state->has_client_msg_no)
         return why_set(
             why, ERR_BAD_PARAMETER,
@@ -147,6 +155,7 @@ static enum err check_forms(const struct query *query, struct why *why)
     enum err both = refuse_both(query, "seqs", "client_msg_no", why);
     if (both != OK)
         return both;
+
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         if (!query_has(query, forms[i]))
             continue;
@@ -161,6 +170,7 @@ static enum err check_forms(const struct query *query, struct why *why)
     return OK;
 }
 
+/* Returns the scope of the request's cursors (cursor.h), so that a cursor of another channel or search is refused. */
 static uint64_t scope_of(const struct request *req, const struct page_state *state)
 {
     struct bytes seqs = BYTES_NONE;
@@ -175,16 +185,20 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     struct cursor cursor;
     if (!query_find(&req->query, "cursor", &text))
         return OK;
+
     enum err err = cursor_parse(text, scope_of(req, state), &req->arena, &cursor, why);
     if (err != OK)
         return err;
     if (position_parse(cursor.name, req->channel, &state->earlier, NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
     bool goes_down = cursor.numbers[CURSOR_FLAGS] != 0;
     query->descending = (cursor.numbers[CURSOR_FLAGS] & CURSOR_DESCENDING) != 0;
     query->newest = (cursor.numbers[CURSOR_FLAGS] & CURSOR_NEWEST) != 0;
+
+    /* The next seq replaces the bound from which the pages move away. */
     query->from_seq = cursor.numbers[goes_down ? CURSOR_FROM : CURSOR_NEXT];
     query->to_seq = cursor.numbers[goes_down ? CURSOR_NEXT : CURSOR_TO];
     query->since_ms = cursor.numbers[CURSOR_SINCE];
@@ -224,6 +238,7 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
         err = read_client_msg_no(req, state, why);
     if (err == OK)
         err = read_cursor(req, state, why);
+
     query->limit = (uint32_t)limit;
     if (!query_has(&req->query, "cursor"))
         query->newest = !query->descending && !begins_at_start(&req->query);
@@ -251,15 +266,18 @@ static void set_tag(struct request *req, const struct msg_page *page)
         parts[5] = page->messages[0].seq;
         parts[6] = page->messages[page->messages_count - 1].seq;
     }
+
     uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), TAG_KEY);
     if (page->deleted_count > 0)
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
     for (uint32_t i = 0; i < page->messages_count && page->deleted_count > 0; i++)
         hash = hash * 31 + page->messages[i].seq;
     hash = add_edits(hash, page->messages, page->messages_count);
+
     snprintf(req->etag, sizeof(req->etag), "W/\"%016llx\"", (unsigned long long)hash);
 }
 
+/* Returns the page's position as a string in the request's arena. */
 static const char *position_text(struct request *req, const struct page_state *state)
 {
     struct buf text = BUF_INIT;
@@ -298,6 +316,7 @@ static void write_json(struct request *req, const struct page_state *state, cons
     delete_reply_write_ranges(out, "deleted", page->deleted, page->deleted_count);
     if (page->damaged_count > 0)
         delete_reply_write_ranges(out, "damaged", page->damaged, page->damaged_count);
+
     jwrite_member_u64(out, "first_seq", page->first_seq);
     jwrite_member_u64(out, "last_seq", page->last_seq);
     jwrite_member_bool(out, "more", page->more);
@@ -309,6 +328,7 @@ static void write_json(struct request *req, const struct page_state *state, cons
     } else {
         jwrite_member_null(out, "next_cursor");
     }
+
     jwrite_member_text(out, "position", position_text(req, state));
     read_options_write(req, &state->options, page->applied_index);
     buf_put_u8(out, '}');
@@ -322,6 +342,7 @@ static enum msg_query_kind query_kind_of(const struct page_state *state)
     return state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO : MSG_QUERY_PAGE;
 }
 
+/* Adds the query for the page to the request. */
 static void ask_page(struct request *req, const struct page_state *state)
 {
     struct msg_query *query = request_ask(req, query_kind_of(state));
@@ -333,6 +354,7 @@ static void ask_page(struct request *req, const struct page_state *state)
     query->number = state->next_seq;
     if (query->kind != MSG_QUERY_PAGE)
         return;
+
     query->page = state->query;
     query->page.lists_damaged = true;
     /* first_seq and last_seq of the channel are still needed, so read a range that is always empty. */
@@ -346,15 +368,22 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
     const struct msg_page_query *query = &state->query;
     bool is_range = state->seqs == NULL && !state->has_client_msg_no;
     uint64_t ret = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
+
+    /* In an ascending range, this page covers everything before the next page. */
     if (is_range && has_next(page) && !query->descending && !query->newest)
         return page->next_seq - 1;
+
+    /* Without `until`, the range covers all seqs up to its end, also deleted ones. */
     if (is_range && query->until_ms == 0)
         return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
+
+    /* Otherwise only the messages of the page tell how far it reaches. */
     for (uint32_t i = 0; i < page->messages_count; i++)
         ret = MAX(ret, page->messages[i].seq);
     return ret;
 }
 
+/* Gets the page from the READ that has ended, and sets state->position. */
 static enum err get_page(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
 {
     struct msg_answer answer;
@@ -367,6 +396,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
         page->more = false;
         page->next_seq = 0;
     }
+
     state->position = state->earlier;
     if (state->position.history == 0)
         state->position = (struct msg_position){node_history(http_node(req->http)), .index = page->applied_index};
@@ -388,6 +418,8 @@ static bool search_on(struct request *req, struct page_state *state, const struc
     if (!state->has_client_msg_no || !page->more || page->messages_count > 0 || req->call.answer != NULL ||
         ++state->searched == HTTP_SEARCH_PIECES)
         return false;
+
+    /* The READ has already made this node's store current, so the next query needs no new call. */
     state->next_seq = page->next_seq;
     req->queries_count = 0;
     ask_page(req, state);
@@ -403,6 +435,7 @@ static void messages_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = get_page(req, state, &page, &why);
     if (err == OK && search_on(req, state, &page))
         return;
@@ -410,6 +443,7 @@ static void messages_read(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     reply_set_applied(req, page.applied_index);
     set_tag(req, &page);
     if (reply_is_unchanged(req))
@@ -428,6 +462,7 @@ void messages_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     ask_page(req, state);
@@ -435,6 +470,7 @@ void messages_run(struct request *req)
 }
 
 /* ---- a single message ------------------------------------------------------------------------ */
+/* Replies with the bare payload. The message's id, timestamp and version go into headers. */
 static void write_raw(struct request *req, const struct msg_message *message)
 {
     char *numbers = arena_alloc(&req->arena, 72);
@@ -444,10 +480,12 @@ static void write_raw(struct request *req, const struct msg_message *message)
     reply_header(req, "Lethe-Timestamp", numbers + 24);
     snprintf(numbers + 48, 24, "%llu", (unsigned long long)message_version(&message->body));
     reply_header(req, "Lethe-Message-Version", numbers + 48);
+
     buf_append_bytes(&req->out, message->body.payload);
     reply_send(req, 200, MEDIA_RAW);
 }
 
+/* Replies that a message cannot be read. For a deleted one, the reply names the delete, unless delete_index is 0. */
 static void refuse_message(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);
@@ -467,16 +505,19 @@ static void message_read(struct request *req)
     struct msg_answer answer;
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         refuse_message(req, err, &why, answer.delete_index);
         return;
     }
+
     struct msg_message message = answer.message;
     etag_set_message(req, &message, req->accepts == MEDIA_RAW);
     if (reply_is_unchanged(req))
         return;
+
     if (req->accepts == MEDIA_RAW) {
         write_raw(req, &message);
         return;

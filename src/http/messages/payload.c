@@ -37,9 +37,11 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     at = digits_put(at, message->message_id);
     at = LITERAL_PUT(at, "\",\"client_msg_no\":");
     buf->len = (size_t)(at - buf->data);
+
     jwrite_string(buf, message->body.client_msg_no);
     PUT(buf, ",\"from_uid\":");
     jwrite_string(buf, message->body.from_uid);
+
     buf_reserve(buf, FIXED_MAX_BYTES);
     at = buf->data + buf->len;
     at = LITERAL_PUT(at, ",\"timestamp\":");
@@ -56,6 +58,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     }
     at = LITERAL_PUT(at, ",\"payload\":");
     buf->len = (size_t)(at - buf->data);
+
     switch (message->body.payload_encoding) {
     case PAYLOAD_JSON:
         buf_append_bytes(buf, message->body.payload);

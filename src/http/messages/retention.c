@@ -27,6 +27,8 @@ static void write_age(struct buf *out, const char *name, uint64_t ms)
         jwrite_member_null(out, name);
         return;
     }
+
+    /* The last unit divides every duration, so the loop ends. */
     while (ms % units[i].ms != 0)
         i++;
     jwrite_key(out, name);
@@ -106,12 +108,14 @@ static void set_limits(struct request *req, const struct limits *limits)
     request_wait_calls(req, &req->call, 1, limits_set);
 }
 
+/* Replies to a dry run, after its read has ended. */
 static void counted(struct request *req)
 {
     struct msg_answer answer;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK)
         reply_problem(req, err, &why);
@@ -168,6 +172,7 @@ void retention_put_run(struct request *req)
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
                       "DELETE to remove all limits");
+
     if (err != OK)
         reply_problem(req, err, &why);
     else if (is_dry_run)

@@ -64,6 +64,7 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
         reply_problem(req, ERR_NOT_FOUND, &why);
         return;
     }
+
     write_rule(&req->out, rule);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -104,6 +105,7 @@ static void show_counts(struct request *req)
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
+/* Replies to a PUT or DELETE when all slots have the rules. After a DELETE that found no rule, state->rule is empty. */
 static void copied(struct request *req)
 {
     const struct rules *state = req->state;
@@ -114,11 +116,13 @@ static void copied(struct request *req)
     reply_rule(req, exists ? &state->rule : NULL);
 }
 
+/* Checks that the caller may add another rule. */
 static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
 {
     uint32_t own = 0;
     for (uint32_t i = 0; i < all->count; i++)
         own += all->items[i].is_of_limited_token && check_access(req, &all->items[i], NULL) == OK;
+
     if (all->count == RULES_MAX)
         return why_set(why, ERR_CONFLICT, "there are %d rules, and no more are allowed: remove one", RULES_MAX);
     if (own >= LIMITED_RULES_MAX && !access_is_unlimited(req))
@@ -140,10 +144,12 @@ static void edit(struct request *req, struct rules *state, uint32_t at, bool rep
         if (i < all->count && (i != at || !replaces))
             items[count++] = all->items[i];
     }
+
     all->items = items;
     all->count = count;
 }
 
+/* Decides a PUT or DELETE, after the rules were read from slot 0. */
 static void change(struct request *req)
 {
     struct rules *state = req->state;
@@ -154,6 +160,7 @@ static void change(struct request *req)
     bool is_own = exists && check_access(req, &all->items[at], NULL) == OK;
     if (state->removes)
         state->rule = is_own ? all->items[at] : (struct retention_rule){0};
+
     enum err err = OK;
     if (is_own && !all->items[at].is_of_limited_token && !access_is_unlimited(req))
         err = why_set(&why, ERR_FORBIDDEN,
@@ -164,6 +171,7 @@ static void change(struct request *req)
     else if (!state->removes && !is_own)
         err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
                       (int)req->name.len, (const char *)req->name.data);
+
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (state->is_dry_run) {
@@ -194,16 +202,19 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
         err = json_fields_bool(body, "dry_run", &state->is_dry_run, why);
     if (err == OK)
         err = retention_limits_read(body, &rule->limits, why);
+
     rule->name = req->name;
     rule->is_of_limited_token = !access_is_unlimited(req);
     if (err == OK)
         err = retention_check_rule(rule, why);
+
     if (err == OK && is_all == (type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0))
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the body must have either \"all\":true, or at least one of 'channel_type' and 'channel_prefix'");
     return err == OK ? check_access(req, rule, why) : err;
 }
 
+/* Starts a PUT or DELETE. If parsing it has failed with err, replies with that. */
 static void begin_change(struct request *req, enum err err, const struct why *why)
 {
     struct rules *state = req->state;

@@ -14,11 +14,13 @@ static void rules_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     update->all = answer.rules.rules;
     update->decide(req);
 }
@@ -49,10 +51,12 @@ void rules_update_copy(struct request *req)
     slot_commands_send(req, copy, 1, update->done);
 }
 
+/* Continues after slot 0 has applied the proposal. If another request has changed the rules first, starts again. */
 static void proposed(struct request *req)
 {
     if (reply_calls_error(req))
         return;
+
     bool is_set = req->call.result->has_set_rules;
     node_call_free_result(&req->call);
     if (is_set)
@@ -67,6 +71,7 @@ void rules_update_propose(struct request *req)
     update->all.revision++;
     const struct command command = {.kind = COMMAND_RULES, .rules.rules = update->all};
 
+    /* Reserve the memory for the copies first, so that a busy server refuses the request before slot 0 has changed. */
     struct why why = {.err = OK};
     enum err err = slot_commands_reserve(req, &command, &why);
     if (err != OK) {
@@ -91,6 +96,7 @@ static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, str
     }
 }
 
+/* Adds the answer of slot scan->at to the sums, and notes where that slot continues. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct rules_update *update = (struct rules_update *)scan;

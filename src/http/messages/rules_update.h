@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and changes the retention rules and legal holds of the cluster (struct retention_rules), for rules.c and holds.c.
+/* Reads and changes the cluster's retention rules and legal holds (struct retention_rules), for rules.c and holds.c.
  *
  * Slot 0 has the authoritative version. A change reads it there, proposes the next revision, and starts again if
  * another request has changed it first. It then sends a copy to every other slot. If that fails, the leader of slot

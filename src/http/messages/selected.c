@@ -33,6 +33,7 @@ struct count_state {
     struct channel examples[EXAMPLES_MAX]; /* the first channels; in the arena */
 };
 
+/* Sets the query that counts in a slot. Only slot scan->at continues after an earlier answer. */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct count_state *state = (const struct count_state *)scan;
@@ -45,6 +46,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
+/* Adds the next answer of slot scan->at to the counts. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan;
@@ -66,6 +68,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             state->walk.messages += found->channels[i].count;
             state->bytes += found->channels[i].bytes;
         }
+
         state->held_empty_channels += found->held_empty_channels;
         state->is_blocked |= found->is_blocked;
         scan->more = found->more;
@@ -94,6 +97,7 @@ static void write_counts(struct request *req)
     struct buf *out = &req->out;
     /* A block concerns all channels, so a limited token does not see it. */
     bool shows_block = selection_count_users(&state->walk.query.selection) == 1 && access_is_unlimited(req);
+
     buf_put_u8(out, '{');
     if (state->dry_run)
         jwrite_member_bool(out, "dry_run", true);
@@ -193,6 +197,7 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
         err = json_fields_bool(body, "block", &ret->blocks, why);
     if (err == OK)
         err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
+
     const struct jvalue *salt = err == OK ? jvalue_find(body, "salt") : NULL;
     return salt == NULL ? err : take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
@@ -207,6 +212,7 @@ static void begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
     delete_reply_write_purged(&req->out, !is_repeated);
+
     if (deletion->is_counted)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
@@ -224,6 +230,7 @@ static void name_job(struct request *req, const char *salt, struct command *comm
     struct blob *encoded = command_encode(command);
     struct bytes hash = certificate_hash_salted(salt, blob_bytes(encoded), &req->arena);
     blob_unref(encoded);
+
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     job->job = bytes_of_string(req->job);
     /* set after the hash, so that the id does not depend on the kind of token */
@@ -244,6 +251,7 @@ static void consumers_read(struct request *req)
     begin_in_slots(req);
 }
 
+/* Gives the job its salt and its id, and begins it in all slots. */
 static void begin(struct request *req)
 {
     struct deletion *deletion = req->state;
@@ -254,8 +262,8 @@ static void begin(struct request *req)
     }
     name_job(req, deletion->salt, &deletion->command);
 
-    /* A job that loses the names of its channels cannot tell later which consumers these have excluded. So it notes them
-     * now. That comes after name_job, so that a retry has the same id whatever the consumers are. */
+    /* A job that loses the names of its channels cannot tell later which consumers these have excluded. So it notes
+     * them now. That comes after name_job, so that a retry has the same id whatever the consumers are. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
         confirmations_ask(req, consumers_read);
     else
@@ -275,6 +283,7 @@ static enum err visit_in_time(struct request *req, struct slot_scan *scan, struc
     return OK;
 }
 
+/* Counts the matching messages for at most COUNT_MS, and then begins the job. */
 static void count_and_begin(struct request *req, struct deletion *deletion)
 {
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
@@ -293,6 +302,7 @@ void selector_delete_run(struct request *req)
     deletion->command.kind = COMMAND_DELETE_JOB;
     job->step = DELETE_JOB_BEGIN;
     job->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; name_job sets the id */
+
     enum err err = read_body(req, job, &deletion->dry_run, &why);
     access_set_operator(req, &job->origin);
     if (err == OK && job->blocks && !access_is_unlimited(req))
@@ -301,6 +311,7 @@ void selector_delete_run(struct request *req)
                     "the token '%s' is limited to some channels, but 'block' concerns all channels", req->caller.name);
     if (err == OK)
         err = command_check(&deletion->command, &why);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else if (deletion->dry_run)

@@ -37,9 +37,11 @@ static void confirm(struct request *req, struct selected_export *export, request
     uint32_t count = export->end - export->at;
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
+
     req->timed_from_ms = clock_mono_ms();
     for (uint32_t i = 0; i < count; i++)
         request_prepare_read(req, &export->calls[i], export->at + i, NODE_LINEARIZABLE);
+
     export->confirmed_end = export->at + count;
     export->is_confirming = true;
     request_wait_calls(req, export->calls, count, next);
@@ -55,6 +57,7 @@ static const struct node_call *confirmed(struct selected_export *export)
     return NULL;
 }
 
+/* Writes the line of one message, with the cursor that continues after it. */
 static void write_message(struct selected_export *export, struct channel channel, const struct msg_message *message,
                           struct buf *out)
 {
@@ -64,6 +67,7 @@ static void write_message(struct selected_export *export, struct channel channel
     cursor.numbers[CURSOR_SEQ] = message->seq;
     cursor.numbers[CURSOR_MESSAGES] = export->walk.messages;
     cursor.numbers[CURSOR_CHANNELS] = export->walk.channels;
+
     payload_write_message(out, message);
     out->len--; /* reopens the JSON object */
     jwrite_member_u64(out, "channel_type", channel.type);
@@ -93,6 +97,7 @@ static enum err read_part(struct request *req, struct selected_export *export, b
     enum err err = stream_query_read(req, reader, ret_waits, why);
     if (err != OK || *ret_waits)
         return err;
+
     const struct msg_selected *found = &reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -100,6 +105,7 @@ static enum err read_part(struct request *req, struct selected_export *export, b
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
     }
+
     selection_walk_pass(&export->walk, found);
     if (!found->more) {
         export->at++;
@@ -108,6 +114,7 @@ static enum err read_part(struct request *req, struct selected_export *export, b
     return OK;
 }
 
+/* Logs the error, and returns STREAM_BREAKS. */
 static enum stream_next export_breaks(const struct request *req, enum err err, const char *why)
 {
     log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
@@ -126,11 +133,13 @@ static enum stream_next export_more(struct request *req)
         return STREAM_BREAKS;
     if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens may have been reloaded */
         return export_breaks(req, why.err, why.text);
+
     if (export->is_confirming) {
         const struct node_call *failed = confirmed(export);
         if (failed != NULL)
             return export_breaks(req, failed->err, failed->why.text);
     }
+
     if (export->at == export->end) {
         export->is_done = true;
         write_end(export, &req->out);
@@ -140,6 +149,7 @@ static enum stream_next export_more(struct request *req)
         confirm(req, export, NULL);
         return STREAM_WAITS;
     }
+
     enum err err = read_part(req, export, &waits, &why);
     if (err != OK)
         return export_breaks(req, err, why.text);
@@ -158,6 +168,7 @@ static void export_begin(struct request *req)
         reply_call_error(req, failed);
         return;
     }
+
     enum err err = request_become_reader(req, &why);
     if (err != OK)
         reply_problem(req, err, &why);
@@ -165,6 +176,7 @@ static void export_begin(struct request *req)
         request_stream(req, MEDIA_NDJSON, export_more, export);
 }
 
+/* Sets export->scope, and continues the export at the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct selected_export *export, struct why *why)
 {
     struct bytes text;
@@ -172,12 +184,14 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     export->scope = cursor_scope_of_selection("export", &export->walk.query.selection);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
+
     enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
     struct channel channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
     if (channel_check(channel, NULL) != OK || cursor.numbers[CURSOR_SEQ] >= HTTP_MAX_INTEGER)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+
     selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
     export->walk.messages = cursor.numbers[CURSOR_MESSAGES];
     export->walk.channels = cursor.numbers[CURSOR_CHANNELS];
@@ -193,11 +207,13 @@ static void start(struct request *req, const struct selection *selection)
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
     export->reader.may_forward = true;
     export->reader.confirms = true;
+
     export->walk.query.selection = *selection;
     enum err err = read_cursor(req, export, &why);
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -214,6 +230,7 @@ void selector_export_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     fields_keep(&req->arena, selection_fields(&selection)); /* the stream outlives the body */
     start(req, &selection);
 }

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+/* Returns channel with its id copied into the buffer `id`. */
 static struct channel copy(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);

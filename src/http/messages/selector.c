@@ -15,6 +15,7 @@ static enum err read_before(const struct request *req, struct bytes text, struct
     return err;
 }
 
+/* Validates a complete selector, and checks the caller's access to its channels. */
 static enum err finish(struct request *req, struct selection *ret, struct why *why)
 {
     enum err err = selection_check(ret, why);
@@ -23,15 +24,18 @@ static enum err finish(struct request *req, struct selection *ret, struct why *w
     return err == OK ? access_check_selection(req, ret, why) : err;
 }
 
+/* Reads the users from `one`, the member from_uid, or from `list`, the member from_uids. One of them may be NULL. */
 static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
                            struct selection *ret, struct why *why)
 {
     bool is_list = list != NULL;
     if (is_list ? one != NULL || list->kind != JVALUE_ARRAY : one->kind != JVALUE_STRING)
         return why_set(why, ERR_BAD_PARAMETER, "give either 'from_uid', a string, or 'from_uids', a list of strings");
+
     uint32_t count = is_list ? list->count : 1;
     if (count == 0 || count > SELECTION_USERS_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "'from_uids' must have 1 to %d names", SELECTION_USERS_MAX);
+
     struct bytes *names = arena_alloc(&req->arena, count * sizeof(*names));
     const struct jvalue *item = is_list ? list->first : one;
     for (uint32_t i = 0; i < count; i++, item = item->next) {
@@ -41,10 +45,12 @@ static enum err read_users(struct request *req, const struct jvalue *one, const 
                 "a name in 'from_uid' or 'from_uids' must be a string that is not empty and has no control characters");
         names[i] = item->string;
     }
+
     ret->from_uid = selection_join_users(names, count, &req->arena);
     return OK;
 }
 
+/* Checks that the body has either "all":true or a condition, but not both. */
 static enum err check_all(const struct jvalue *body, bool has_condition, struct why *why)
 {
     bool is_all = false;
@@ -62,6 +68,7 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     enum err err = json_fields_parse(req, ret_body, why);
     if (err != OK)
         return err;
+
     const struct jvalue *body = *ret_body, *user = jvalue_find(body, "from_uid"),
                         *users = jvalue_find(body, "from_uids"), *before = jvalue_find(body, "before");
     err = json_fields_channel_type(body, &ret->channel_type, why);
@@ -73,6 +80,7 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
         err = read_users(req, user, users, ret, why);
     if (err == OK && before != NULL)
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
+
     if (err == OK)
         err = check_all(body, fields_present(selection_fields(ret)) != 0, why);
     return err == OK ? finish(req, ret, why) : err;

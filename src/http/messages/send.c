@@ -36,6 +36,7 @@ static void write_refusal(struct request *req, const struct send *send, const st
     message_input_explain(&send->item, result, false, &why);
     if (result->err == ERR_SEQ_MISMATCH && send->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
+
     reply_problem_begin(req, result->err, &why);
     if (result->err == ERR_SEQ_MISMATCH)
         jwrite_member_u64(&req->out, "last_seq", result->last_seq);
@@ -49,6 +50,7 @@ static void send_done(struct request *req)
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
+
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
@@ -61,9 +63,11 @@ static void send_done(struct request *req)
         etag_set_sent(req, &send->if_match, append);
         reply_send(req, append->duplicate ? 200 : 201, MEDIA_JSON);
     }
+
     msg_result_free(result);
 }
 
+/* Parses the message from a raw or a JSON body. */
 static enum err read_item(struct request *req, struct message_input *item, struct why *why)
 {
     if (req->body_form == BODY_IS_RAW) {
@@ -72,12 +76,15 @@ static enum err read_item(struct request *req, struct message_input *item, struc
             *why = *item->why;
         return err;
     }
+
+    /* With a JSON body, the message's members must be in the body. In the query, they would be ignored. */
     for (uint32_t i = 0; i < req->query.count; i++) {
         struct bytes name = req->query.items[i].name;
         if (words_has(req->route->members, name))
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' is only allowed in the query if the body is not JSON",
                            (int)name.len, (const char *)name.data);
     }
+
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_ARRAY)
@@ -101,12 +108,14 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
     struct bytes key = bytes_of_string(req->headers.idempotency_key);
     if (key.len >= 2 && key.data[0] == '"' && key.data[key.len - 1] == '"')
         key = bytes_of(key.data + 1, key.len - 2);
+
     if (key.len == 0 || key.len > MESSAGE_CLIENT_MSG_NO_MAX_BYTES || !utf8_is_valid(key) || utf8_has_control(key))
         return why_set(why, ERR_BAD_PARAMETER,
                        "'Idempotency-Key' must have 1 to %d bytes of UTF-8 without control characters",
                        MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
     if (client_msg_no->len > 0 && !bytes_is_equal(*client_msg_no, key))
         return why_set(why, ERR_BAD_PARAMETER, "'Idempotency-Key' is the 'client_msg_no', so they must not differ");
+
     *client_msg_no = key;
     return OK;
 }
@@ -125,6 +134,7 @@ static enum err start(struct request *req, struct send *send, struct why *why)
     enum err err = etag_add_condition(&send->if_match, &part, why);
     if (err != OK)
         return err;
+
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, send_done);

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels:sync: what has changed in many channels since their positions (msg/changes.h).
  *
- * The requested channels of one slot (struct synced_slot, not a Raft group) share one linearizable read and one query. A
- * channel with a bad position, without access, or in an unavailable slot gets an error; the others get their changes.
+ * The requested channels of one slot form a "group" (struct synced_slot, not a Raft group). They share one
+ * linearizable read and one query. A channel with a bad position, without access, or in an unavailable slot gets an
+ * error; the others get their changes.
  *
  * With `wait`, an empty reply is held back until something changes. The first read has already shown everything that
- * was acknowledged before the request, so later reads ("passes") cover only the slots that have changed, in this node's
- * store if that is current (node_is_current), or else with a READ. A reply with only errors is held back for a moment, so that a client which asks again at
- * once does not spin.
+ * was acknowledged before the request. So later reads ("passes") cover only the slots that have changed. A pass
+ * reads this node's store if that is current (node_is_current), and otherwise uses a READ call. A reply with only
+ * errors is held back for a moment, so that a client which asks again at once does not spin.
  *
- * Thousands of requests can wait. So the state for each channel and slot is in request_scratch, and is freed during a
- * wait. It is rebuilt from an encoded copy of the channels and positions (`packed`), and from the list of what the
+ * Thousands of requests can wait. So the state for each channel and slot is in request_scratch, and is freed during
+ * a wait. It is rebuilt from an encoded copy of the channels and positions (`packed`), and from the list of what the
  * request waits for (`interests`). */
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
@@ -67,6 +68,7 @@ struct sync {
 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
+/* Stores a copy of why as the error of a channel, unless it already has one. */
 static void fail(struct request *req, struct synced_channel *entry, const struct why *why)
 {
     if (entry->why == NULL)
@@ -82,6 +84,7 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
     bool has_type = false;
     if (item->kind != JVALUE_OBJECT)
         return why_set(why, ERR_BAD_JSON, "it must be an object");
+
     const struct jvalue *id = jvalue_find(item, "channel_id"), *position = jvalue_find(item, "position");
     enum err err = json_fields_check(req, item, "channel_type channel_id position read_seq", why);
     if (err == OK)
@@ -90,11 +93,13 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
         err = json_fields_number(item, "read_seq", 0, HTTP_MAX_INTEGER, &reader->read_seq, NULL, why);
     if (err != OK)
         return err;
+
     if (!has_type || id == NULL || id->kind != JVALUE_STRING)
         return why_set(why, ERR_BAD_PARAMETER, "it must have a number 'channel_type' and a string 'channel_id'");
     err = channel_check((struct channel){(uint8_t)type, id->string}, why);
     if (err != OK)
         return err;
+
     entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(request_scratch(req), id->string)};
     err = access_check_channel(req, reader->channel, why);
     if (err == OK && position != NULL)
@@ -116,6 +121,7 @@ static enum err read_wait(struct request *req, struct sync *sync, struct why *wh
     return OK;
 }
 
+/* Adds an empty group for a slot, with room for `count` channels. */
 static void add_group(struct request *req, struct sync *sync, uint32_t slot, uint32_t count)
 {
     struct synced_slot *group = &sync->groups[sync->groups_count++];
@@ -133,11 +139,15 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
 {
     uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
     uint16_t counts[SLOTS_MAX] = {0}, places[SLOTS_MAX];
+
+    /* Count the channels of each slot first, so that the arrays get their exact sizes. */
     for (uint32_t i = 0; i < sync->entries_count; i++)
         if (sync->entries[i].why == NULL)
             groups_count += counts[channel_slot(sync->entries[i].channel, slot_count)]++ == 0;
     sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
     sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
+
+    /* The first channel of a slot creates the group. A count of 0 then says that the group exists. */
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct synced_channel *entry = &sync->entries[i];
         uint32_t slot = channel_slot(entry->channel, slot_count);
@@ -156,12 +166,14 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     }
 }
 
+/* Parses the body into entries and groups. They borrow nothing from the body or from the arena `parsed`. */
 static enum err read_body(struct request *req, struct sync *sync, struct arena *parsed, struct why *why)
 {
     const struct jvalue *body;
     enum err err = jvalue_parse(req->body, 3, parsed, &body, why);
     if (err != OK)
         return err;
+
     const struct jvalue *list = body->kind == JVALUE_OBJECT ? jvalue_find(body, "channels") : NULL;
     err = body->kind == JVALUE_OBJECT ? json_fields_check(req, body, req->route->members, why) : OK;
     if (err != OK)
@@ -170,6 +182,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'channels'");
     if (list->count > MSG_READERS_MAX)
         return why_set(why, ERR_TOO_LARGE, "'channels' must have at most %d items", MSG_READERS_MAX);
+
     struct msg_reader *readers = arena_zero(parsed, list->count * sizeof(*readers));
     sync->entries = arena_zero(request_scratch(req), list->count * sizeof(*sync->entries));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
@@ -177,6 +190,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
         if (read_entry(req, item, &sync->entries[at], &readers[at], why) != OK)
             return why_wrap(why, "channels[%u]", at);
     }
+
     err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest, NULL, why);
     if (err == OK)
         make_groups(req, sync, readers);
@@ -199,6 +213,8 @@ static void pack(struct request *req, struct sync *sync)
     for (uint32_t i = 0; i < sync->entries_count; i++)
         if (sync->entries[i].why != NULL)
             return;
+
+    /* The channels and positions do not change between waits, so they are encoded only once. */
     if (sync->packed.len == 0) {
         struct buf buf = BUF_INIT;
         struct codec codec = codec_writer(&buf);
@@ -207,11 +223,13 @@ static void pack(struct request *req, struct sync *sync)
         sync->packed = arena_copy(&req->arena, buf_bytes(&buf));
         buf_done(&buf);
     }
+
     arena_done(request_scratch(req));
     sync->entries = NULL;
     sync->groups_count = 0;
 }
 
+/* Rebuilds the entries and groups that pack has freed. */
 static void unpack(struct request *req, struct sync *sync)
 {
     struct codec codec = codec_reader(sync->packed, NULL);
@@ -222,7 +240,10 @@ static void unpack(struct request *req, struct sync *sync)
         sync->entries[i].channel = readers[i].channel;
     }
     assert(codec_is_done(&codec));
+
     make_groups(req, sync, readers);
+
+    /* The interests are in the order of the groups, one for each channel, and have their group's applied index. */
     for (uint32_t i = 0, at = 0; i < sync->groups_count; at += sync->groups[i++].query.changes.readers_count)
         sync->groups[i].applied_index = sync->interests[at].index;
 }
@@ -239,6 +260,7 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     jwrite_member_u64(out, "unread_count", change->unread);
     if (change->unread_is_lower_bound)
         jwrite_member_bool(out, "unread_is_lower_bound", true);
+
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
     payload_write_messages(out, "edited", change->edited, change->edited_count);
     payload_write_messages(out, "messages", change->messages, change->messages_count);
@@ -260,6 +282,7 @@ static void write_reply(struct request *req, const struct sync *sync)
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "more", sync->more);
     buf_append_string(out, ",\"channels\":[");
+
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         const struct synced_channel *entry = &sync->entries[i];
         if (!is_listed(entry))
@@ -274,21 +297,25 @@ static void write_reply(struct request *req, const struct sync *sync)
             write_change(out, entry->channel, entry->change);
         buf_put_u8(out, '}');
     }
+
     buf_append_string(out, "]}");
     reply_send(req, 200, MEDIA_JSON);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
+/* Gives all channels of a group this error, in place of any earlier one. The slot is not read again. */
 static void fail_group(struct request *req, struct synced_slot *group, enum err err, struct why why)
 {
     why.err = err;
     group->has_failed = true;
+
     group->entries[0]->why = NULL;
     fail(req, group->entries[0], &why);
     for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
         group->entries[i]->why = group->entries[0]->why;
 }
 
+/* Stores the changes and errors of a group's answer in its entries. */
 static void take_changes(struct request *req, struct sync *sync, struct synced_slot *group,
                          const struct msg_changes *changes)
 {
@@ -296,6 +323,7 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
     group->applied_index = changes->applied_index;
     sync->bytes += changes->bytes;
     sync->more |= changes->count < group->query.changes.readers_count;
+
     for (uint32_t i = 0; i < changes->count; i++) {
         const struct msg_change *change = &changes->items[i];
         if (position_check(change, &why) != OK)
@@ -306,6 +334,7 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
     }
 }
 
+/* Returns whether a channel of the group may have changed since the group's last pass. Reads only memory. */
 static bool has_changed(struct node *node, const struct synced_slot *group)
 {
     const struct msg_changes_query *query = &group->query.changes;
@@ -315,6 +344,8 @@ static bool has_changed(struct node *node, const struct synced_slot *group)
     return false;
 }
 
+/* Gets the changes of a group: from its READ call if it has one, and otherwise from this node's store. Sets
+ * needs_call if that store cannot answer. The changes are allocated in arena. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -323,20 +354,25 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     struct why why = {.err = OK};
     group->call = NULL;
     group->needs_call = false;
+
     if (call != NULL && call->err != OK) {
         fail_group(req, group, call->err, call->why);
         return;
     }
     if (call == NULL && (group->has_failed || !has_changed(node, group)))
         return;
+
     if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
         sync->more = true;
         return;
     }
+
+    /* A replica that is not current may have missed a delete, so it must not return messages. */
     if (call == NULL && !node_is_current(node, group->query.changes.slot)) {
         group->needs_call = true;
         return;
     }
+
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
     sync->remote_bytes += call != NULL && call->answer != NULL ? call->answer->len : 0;
     enum err err = call != NULL ? node_answer(node, call, 0, arena, &answer, &why)
@@ -374,6 +410,7 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
     req->timed_from_ms = is_first ? req->timed_from_ms : clock_mono_ms();
+
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
         if (!is_first && !group->needs_call)
@@ -385,6 +422,7 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
         call->read.queries = &group->query;
         call->read.queries_count = 1;
     }
+
     if (count > 0)
         request_wait_calls(req, sync->calls, count, sync_read);
     return count > 0;
@@ -398,6 +436,7 @@ static void sync_wake(struct request *req)
     sync_read(req);
 }
 
+/* Suspends the request until one of its channels changes or the wait ends. */
 static void wait_for_changes(struct request *req, struct sync *sync)
 {
     struct why why = {.err = OK};
@@ -406,6 +445,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
         reply_problem(req, why.err, &why);
         return;
     }
+
     if (sync->interests == NULL)
         sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
     for (uint32_t i = 0; i < sync->groups_count; i++) {
@@ -415,10 +455,12 @@ static void wait_for_changes(struct request *req, struct sync *sync)
             sync->interests[count++] =
                 (struct request_interest){query->slot, channel_hash(query->readers[k].channel), group->applied_index};
     }
+
     pack(req, sync);
     request_wait_changes(req, sync->interests, count, sync->wait_end_ms, sync_wake);
 }
 
+/* Makes one pass over all groups. Then it replies, starts the READ calls that groups need, or waits. */
 static void sync_read(struct request *req)
 {
     struct sync *sync = req->state;
@@ -426,11 +468,13 @@ static void sync_read(struct request *req)
     arena_init(&arena);
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
+
     if (has_changes(req, sync) || clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http) ||
         sync->remote_bytes >= MSG_PAGE_MAX_BYTES)
         write_reply(req, sync);
     else if (!start_calls(req, sync, false))
         wait_for_changes(req, sync);
+
     arena_done(&arena);
 }
 
@@ -438,6 +482,8 @@ void sync_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
+
+    /* A request that waits keeps neither its body nor the parsed JSON. */
     struct arena parsed;
     arena_init(&parsed);
     enum err err = read_wait(req, sync, &why);
@@ -449,6 +495,7 @@ void sync_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     req->is_long = true;
     if (!start_calls(req, sync, true))
         sync_read(req);

@@ -32,6 +32,7 @@ struct tail_stream {
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
+/* Begins an event whose id is `after`, the position of a client that has processed it. */
 static struct buf *begin_event(struct request *req, const char *name, struct msg_position after)
 {
     struct buf id = BUF_INIT;
@@ -41,6 +42,7 @@ static struct buf *begin_event(struct request *req, const char *name, struct msg
     return out;
 }
 
+/* Sends a `delete` event for a deleted range that comes without its delete record. */
 static void send_range(struct request *req, struct range range, struct msg_position after)
 {
     struct buf *out = begin_event(req, "delete", after);
@@ -50,6 +52,7 @@ static void send_range(struct request *req, struct range range, struct msg_posit
     event_end(req);
 }
 
+/* Sends a `delete` event for a delete record. Its id is the position `before`, moved to the record's log index. */
 static void send_record(struct request *req, const struct msg_delete_record *record, struct msg_position before)
 {
     before.index = record->log_index;
@@ -63,6 +66,8 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
     event_end(req);
 }
 
+/* Sends the events of one answer, and moves the stream's position past them. Each event's id must let a client
+ * continue right after that event without missing anything (struct msg_change has the rules). */
 static void send_change(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
     struct msg_position during = msg_change_during(change, tail->reader.position);
@@ -72,15 +77,18 @@ static void send_change(struct request *req, struct tail_stream *tail, const str
                               &change->edited[i]);
         event_end(req);
     }
+
     for (uint32_t i = 0; i < change->deleted_count; i++)
         send_range(req, change->deleted[i], i + 1 < change->deleted_count ? during : change->start);
     for (uint32_t i = 0; i < change->records_count; i++)
         send_record(req, &change->records[i], change->start);
+
     for (uint32_t i = 0; i < change->messages_count; i++) {
         const struct msg_message *message = &change->messages[i];
         payload_write_message(begin_event(req, "message", msg_change_after(change, message->seq)), message);
         event_end(req);
     }
+
     tail->reader.position = change->next;
 }
 
@@ -117,6 +125,8 @@ static enum stream_next tail_more(struct request *req)
     bool waits;
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
+
+    /* The second query is for a `head` event. The queries must not change while a READ call has them. */
     if (!source->is_calling)
         source->queries_count = now_ms >= tail->head_ms ? 2 : 1;
     enum err err = stream_query_read(req, source, &waits, &why);
@@ -124,9 +134,11 @@ static enum stream_next tail_more(struct request *req)
         return STREAM_WAITS;
     if (err != OK)
         return events_fail(req, err, &why);
+
     const struct msg_changes *changes = &source->answers[0].changes;
     if (changes->items[0].err != OK)
         return STREAM_ENDS; /* the client gets the error when it reconnects */
+
     if (tail->head_ms == 0)
         events_write_retry(req);
     send_change(req, tail, &changes->items[0]);
@@ -134,6 +146,7 @@ static enum stream_next tail_more(struct request *req)
         tail->head_ms = now_ms + EVENTS_ALIVE_MS;
         send_head(req, tail, &source->answers[1].channel);
     }
+
     req->is_long = changes->items[0].more;
     if (req->out.len > 0 || req->is_long)
         return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
@@ -148,6 +161,7 @@ static enum err take_position(struct request *req, struct tail_stream *tail, con
 {
     if (tail->reader.position.history != 0)
         return position_check(&answer->changes.items[0], why);
+
     tail->reader.position = (struct msg_position){.history = node_history(http_node(req->http)),
                                                   .index = answer->applied_index,
                                                   .seq = tail->has_after ? tail->after_seq : answer->channel.last_seq};
@@ -162,6 +176,7 @@ static void tail_begin(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err == OK)
         err = take_position(req, tail, &answer, &why);
@@ -171,6 +186,7 @@ static void tail_begin(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     reply_set_applied(req, answer.applied_index);
     tail->source.queries[0] =
         (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query_of(req, tail, PART_MAX_MESSAGES)};
@@ -187,10 +203,14 @@ static enum err read_position(struct request *req, struct tail_stream *tail, str
     bool has_position = query_find(&req->query, "position", &text);
     if (has_position && tail->has_after)
         return why_set(why, ERR_BAD_PARAMETER, "'position' and 'after_seq' cannot be used together");
+
     if (last_id != NULL && last_id[0] != '\0')
         text = bytes_of_string(last_id);
     else if (!has_position)
         return OK;
+
+    /* The first read waits until its replica has reached the position. Log indexes of another history mean nothing
+     * here. */
     enum err err = position_parse(text, req->channel, position, why);
     if (err == OK && position->history == node_history(http_node(req->http)))
         tail->options.min_index = MAX(tail->options.min_index, msg_position_min_index(position));
@@ -203,6 +223,7 @@ void tail_run(struct request *req)
     struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
     tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
     tail->has_after = query_has(&req->query, "after_seq");
+
     enum err err = read_options_parse(req, &tail->options, &why);
     tail->source.may_forward = tail->options.consistency != NODE_LOCAL;
     if (err == OK)
@@ -213,6 +234,7 @@ void tail_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     if (tail->reader.position.history != 0)
         request_ask(req, MSG_QUERY_CHANGES)->changes = query_of(req, tail, 1);
     else
