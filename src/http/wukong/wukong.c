@@ -22,6 +22,7 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
     bool is_kept = status == 401 || status == 403 || status == 405 || status == 406;
     if ((kind == ERR_KIND_INPUT || kind == ERR_KIND_STATE) && !is_kept)
         status = 400;
+
     jwrite_member_text(out, "msg", reply_detail(err, why));
     jwrite_member_u64(out, "status", (uint64_t)status);
     return status;
@@ -43,6 +44,7 @@ static struct bytes other_half(struct bytes id, struct bytes uid)
 {
     if (uid.len == 0 || id.len <= uid.len + 1)
         return BYTES_NONE;
+
     size_t rest = id.len - uid.len - 1;
     if (memcmp(id.data, uid.data, uid.len) == 0 && id.data[uid.len] == '@')
         return bytes_of(id.data + uid.len + 1, rest);
@@ -51,11 +53,13 @@ static struct bytes other_half(struct bytes id, struct bytes uid)
     return BYTES_NONE;
 }
 
+/* Returns whether the uid a comes before b in a channel id: the larger CRC-32 first, and then the larger name. */
 static bool goes_first(struct bytes a, struct bytes b)
 {
     uint32_t crc_a = crc32_ieee(a), crc_b = crc32_ieee(b);
     if (crc_a != crc_b)
         return crc_a > crc_b;
+
     size_t len = MIN(a.len, b.len);
     int order = len == 0 ? 0 : memcmp(a.data, b.data, len);
     return order != 0 ? order > 0 : a.len >= b.len;
@@ -65,11 +69,14 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
 {
     if (type != WUKONG_PERSON || uid.len == 0 || id.len == 0)
         return id;
+
+    /* A client may give the other person's uid, or the combined id in either order. */
     struct bytes peer = other_half(id, uid);
     if (peer.len == 0)
         peer = id;
     struct bytes first = goes_first(uid, peer) ? uid : peer;
     struct bytes second = first.data == uid.data ? peer : uid;
+
     uint8_t *text = arena_alloc(arena, first.len + 1 + second.len);
     memcpy(text, first.data, first.len);
     text[first.len] = '@';
@@ -77,6 +84,7 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
     return bytes_of(text, first.len + 1 + second.len);
 }
 
+/* Sets req->channel and req->slot from WuKongIM's name of a channel, and checks the caller's access. */
 static enum err set_channel(struct request *req, uint64_t type, struct bytes uid, struct bytes id, struct why *why)
 {
     req->channel = (struct channel){(uint8_t)type, wukong_channel_id((uint8_t)type, uid, id, &req->arena)};
@@ -94,6 +102,7 @@ enum err wukong_channel(struct request *req, const struct jvalue *object, const 
     const struct jvalue *given = jvalue_find(object, "channel_type");
     if (given == NULL || given->kind == JVALUE_NULL)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_type' is needed");
+
     enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, NULL, why);
     if (err == OK)
         err = json_fields_string(object, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
@@ -108,6 +117,7 @@ enum err wukong_channel_of_query(struct request *req, struct why *why)
     struct bytes uid = BYTES_NONE, id = BYTES_NONE;
     if (!query_has(&req->query, "channel_type"))
         return why_set(why, ERR_BAD_PARAMETER, "'channel_type' is needed");
+
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
@@ -135,6 +145,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     jwrite_member_u64(out, "red_dot", message->body.header[1]);
     jwrite_member_u64(out, "sync_once", message->body.header[2]);
     buf_put_u8(out, '}');
+
     jwrite_member_u64(out, "setting", message->body.setting);
     jwrite_member_u64(out, "message_id", message->message_id);
     jwrite_member_digits(out, "message_idstr", message->message_id);
@@ -147,6 +158,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
         jwrite_member_string(out, "topic", message->body.topic);
     jwrite_member_u64(out, "expire", message->body.expire_s);
     jwrite_member_u64(out, "timestamp", message->timestamp_ms / 1000);
+
     jwrite_key(out, "payload");
     buf_put_u8(out, '"');
     base64_append(out, message->body.payload);
@@ -164,5 +176,6 @@ void wukong_health_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     reply_json_take(req, 200, JTREE_OBJECT({"status", jtree_text("ok")}));
 }

@@ -14,6 +14,7 @@
 #include "sys/random.h"
 #include "wire/command.h"
 
+/* Starts a linearizable READ of the request's slot, and runs next when it has ended. */
 static void ask_read(struct request *req, request_handler *next)
 {
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
@@ -21,6 +22,7 @@ static void ask_read(struct request *req, request_handler *next)
 }
 
 /* ---- POST /message/send ---------------------------------------------------------------------------- */
+/* Reads the flags of the optional member `header` into message->header. */
 static enum err read_header(const struct jvalue *object, struct message_body *message, struct why *why)
 {
     static const char *const names[] = {"no_persist", "red_dot", "sync_once"};
@@ -29,6 +31,7 @@ static enum err read_header(const struct jvalue *object, struct message_body *me
         return OK;
     if (header->kind != JVALUE_OBJECT)
         return why_set(why, ERR_BAD_PARAMETER, "'header' must be an object");
+
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         uint64_t value = 0;
         enum err err = json_fields_number(header, names[i], 0, UINT8_MAX, &value, NULL, why);
@@ -98,6 +101,7 @@ static enum err read_message(struct request *req, struct message_body *message, 
         err = json_fields_number(object, "setting", 0, UINT8_MAX, &setting, NULL, why);
     if (err == OK)
         err = read_payload(req, object, message, why);
+
     message->expire_s = (uint32_t)expire;
     message->setting = (uint8_t)setting;
     return err;
@@ -110,6 +114,7 @@ static void send_done(struct request *req)
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
+
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
@@ -124,6 +129,7 @@ static void send_done(struct request *req)
         buf_append_string(out, "}}");
         reply_send(req, 200, MEDIA_JSON);
     }
+
     msg_result_free(result);
 }
 
@@ -132,6 +138,7 @@ void wukong_send_run(struct request *req)
     struct why why = {.err = OK};
     struct message_body *message = req->state = arena_zero(&req->arena, sizeof(*message));
     enum err err = read_message(req, message, &why);
+
     random_salt(message->salt, sizeof(message->salt));
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
@@ -141,6 +148,7 @@ void wukong_send_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, send_done);
 }
@@ -152,6 +160,7 @@ struct sync_state {
     struct msg_page_query query;
 };
 
+/* Replies to a sync. The messages must come out in ascending order, so `reversed` says that the array descends. */
 static void write_sync(struct request *req, uint64_t start_seq, uint64_t end_seq, bool more,
                        const struct msg_message *messages, uint32_t count, bool reversed)
 {
@@ -160,6 +169,7 @@ static void write_sync(struct request *req, uint64_t start_seq, uint64_t end_seq
     jwrite_member_u64(out, "start_message_seq", start_seq);
     jwrite_member_u64(out, "end_message_seq", end_seq);
     jwrite_member_u64(out, "more", more);
+
     buf_append_string(out, ",\"messages\":[");
     for (uint32_t i = 0; i < count; i++) {
         if (i > 0)
@@ -177,11 +187,13 @@ static void sync_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = state->is_empty ? OK : request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     struct msg_page page = answer.page;
     reply_set_applied(req, state->is_empty ? req->call.applied_index : page.applied_index);
     write_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
@@ -230,12 +242,14 @@ void wukong_sync_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     state->is_up = mode == 1;
     state->query.channel = req->channel;
     if (limit == 0)
         limit = WUKONG_DEFAULT_LIMIT;
     state->query.limit = (uint32_t)MIN(limit, WUKONG_MAX_LIMIT);
     set_window(state);
+
     if (!state->is_empty)
         request_ask(req, MSG_QUERY_PAGE)->page = state->query;
     ask_read(req, sync_read);
@@ -248,11 +262,13 @@ static void max_seq_read(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     buf_put_u8(&req->out, '{');
     jwrite_member_u64(&req->out, "message_seq", answer.channel.last_seq);
     buf_put_u8(&req->out, '}');
@@ -294,6 +310,7 @@ static void range_done(struct request *req)
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
+
     assert(result != NULL);
     if (result->deleted.err == ERR_HELD) {
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
@@ -304,6 +321,7 @@ static void range_done(struct request *req)
     msg_result_free(result);
 }
 
+/* Replies after a forgotten channel's seal (store/forgotten.h) has recorded the request. No message was deleted. */
 static void range_sealed(struct request *req)
 {
     const struct range_state *state = req->state;
@@ -313,6 +331,7 @@ static void range_sealed(struct request *req)
     write_deleted(req, 0, state->range.start, state->range.end);
 }
 
+/* Continues after the read that has cut the range at the channel's last seq: replies, or sends the delete. */
 static void range_resolved(struct request *req)
 {
     struct range_state *state = req->state;
@@ -320,6 +339,7 @@ static void range_resolved(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     struct msg_delete_result preview = answer.preview;
     if (err == OK && preview.err != OK)
@@ -328,6 +348,7 @@ static void range_resolved(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     if (preview.demand.last_seq != 0) { /* the channel is forgotten, and its seal must cover the request */
         state->parts.origin.demand = preview.demand;
         delete_parts_send(req, &state->parts, range_sealed);
@@ -337,6 +358,7 @@ static void range_resolved(struct request *req)
         write_deleted(req, 0, state->range.start, state->range.end);
         return;
     }
+
     state->parts.ranges = preview.ranges;
     state->parts.ranges_count = preview.ranges_count;
     delete_parts_send(req, &state->parts, range_done);
@@ -350,11 +372,13 @@ static enum err read_bound(const struct jvalue *object, const char *name, const 
     enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
     if (err == OK)
         err = json_fields_number(object, other, 0, HTTP_MAX_INTEGER, &second, NULL, why);
+
     if (err == OK && jvalue_find(object, name) == NULL)
         *ret = second;
     else if (err == OK && jvalue_find(object, other) != NULL && second != *ret)
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' is %llu, but '%s' is %llu", name, (unsigned long long)*ret, other,
                       (unsigned long long)second);
+
     if (err == OK && *ret == 0)
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number above 0", name);
     return err;
@@ -383,6 +407,8 @@ void wukong_delete_range_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
+    /* This route accepts a range that ends after the last message, so the preview cuts it there. */
     struct msg_delete_request *preview = &request_ask(req, MSG_QUERY_PREVIEW)->preview;
     *preview = (struct msg_delete_request){
         .channel = req->channel, .form = MSG_DELETE_RANGES, .ranges = &state->range, .ranges_count = 1, .clamp = true};
