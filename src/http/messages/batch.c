@@ -6,6 +6,7 @@
  * A message with invalid contents fails alone, unless the batch is atomic. If the JSON itself is
  * invalid, the whole request is refused and nothing is sent. Everything is therefore parsed before
  * the first command is sent. A dry run ends there. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -16,7 +17,14 @@
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
-enum { PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES, NO_PART = UINT16_MAX, BATCH_FIRST_CAPACITY = 32 };
+enum {
+    PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES,
+    NO_PART = UINT16_MAX, /* a free place in part_table or groups_by_slot; both are filled with the byte 0xff */
+    BATCH_FIRST_CAPACITY = 32,
+    COMMAND_SPARE_BYTES = 4096, /* added to the estimated size of a command's parts */
+    RESULT_USUAL_BYTES = 192,   /* these two estimate the size of a reply */
+    TOTALS_USUAL_BYTES = 64
+};
 
 /* Messages of one channel that share a struct command_part. */
 struct part {
@@ -97,7 +105,8 @@ static enum err read_json(struct request *req, bool with_channel, struct batch_r
     if (messages->count > HTTP_BATCH_MAX_MESSAGES)
         return too_many(why);
 
-    struct batch_request *batch = *ret_batch = batch_new(req, with_channel, messages->count);
+    struct batch_request *batch = batch_new(req, with_channel, messages->count);
+    *ret_batch = batch;
     for (const struct jvalue *value = messages->first; value != NULL; value = value->next)
         (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
     return OK;
@@ -132,7 +141,9 @@ static enum err read_ndjson(struct request *req, bool with_channel, struct batch
 {
     uint32_t number = 0;
     struct bytes rest = req->body, line;
-    struct batch_request *batch = *ret_batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
+    struct batch_request *batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
+    *ret_batch = batch;
+
     while (batch_take_line(&rest, &line, &number)) {
         const struct jvalue *value;
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
@@ -170,16 +181,19 @@ static void add_item(struct batch_request *batch, struct message_input *item, ui
 {
     uint32_t place = table_index(batch, item->channel);
     uint16_t index = batch->part_table[place];
-    bool is_new =
-        index == NO_PART || batch->parts[index].is_closed || (item->has_expected_last_seq && !batch->is_atomic);
+
+    /* Outside an atomic batch, a message with a condition gets a part of its own, so that it fails alone. */
+    bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
+    bool is_new = index == NO_PART || batch->parts[index].is_closed || stands_alone;
     if (is_new) {
-        index = batch->part_table[place] = (uint16_t)batch->parts_count++;
+        index = (uint16_t)batch->parts_count++;
+        batch->part_table[place] = index;
         uint32_t group = group_of(batch, groups_by_slot, item->slot);
         batch->parts[index] = (struct part){.channel = item->channel, .slot_group = group};
         batch->groups[group].parts_count++;
         if (item->has_expected_last_seq) {
             batch->parts[index].expected = item;
-            batch->parts[index].is_closed = !batch->is_atomic;
+            batch->parts[index].is_closed = stands_alone;
         }
     }
 
@@ -300,7 +314,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     }
 
     buf_put_u8(&req->out, '{');
-    if (err == OK && result == NULL) {
+    if (err == OK && result == NULL) { /* a dry run */
         jwrite_member_u64(&req->out, "status", 200);
         jwrite_member_u64(&req->out, "message_seq", 0);
     } else if (err == OK) {
@@ -318,26 +332,36 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     return err == OK;
 }
 
+/* Returns whether the reply is NDJSON. A client that accepts any media type gets the form that it has sent. */
+static bool wants_ndjson(const struct request *req)
+{
+    if (req->accepts == MEDIA_NDJSON)
+        return true;
+    bool accepts_any = req->headers.accept == NULL || strcmp(req->headers.accept, "*/*") == 0;
+    return req->body_form == BODY_IS_NDJSON && accepts_any;
+}
+
+/* Replies with the result of each message, and with the totals. */
 static void write_results(struct request *req, const struct batch_request *batch)
 {
-    bool lines = req->accepts == MEDIA_NDJSON || (req->body_form == BODY_IS_NDJSON && req->headers.accept == NULL) ||
-                 (req->body_form == BODY_IS_NDJSON && strcmp(req->headers.accept, "*/*") == 0);
+    bool lines = wants_ndjson(req);
 
-    uint32_t ok = 0;
-    buf_reserve(&req->out, batch->items_count * 192 + 64);
+    uint32_t ok_count = 0;
+    buf_reserve(&req->out, batch->items_count * RESULT_USUAL_BYTES + TOTALS_USUAL_BYTES);
     if (!lines)
         buf_append_string(&req->out, "{\"results\":[");
     for (uint32_t i = 0; i < batch->items_count; i++) {
         if (!lines && i > 0)
             buf_put_u8(&req->out, ',');
-        ok += batch_write_result(req, batch, i);
+        if (batch_write_result(req, batch, i))
+            ok_count++;
         if (lines)
             buf_put_u8(&req->out, '\n');
     }
 
     buf_append_string(&req->out, lines ? "{\"done\":true" : "]");
-    jwrite_member_u64(&req->out, "ok_count", ok);
-    jwrite_member_u64(&req->out, "failed_count", batch->items_count - ok);
+    jwrite_member_u64(&req->out, "ok_count", ok_count);
+    jwrite_member_u64(&req->out, "failed_count", batch->items_count - ok_count);
     buf_append_string(&req->out, lines ? "}\n" : "}");
     reply_send(req, 200, lines ? MEDIA_NDJSON : MEDIA_JSON);
 }
@@ -422,7 +446,10 @@ static void reply(struct request *req)
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
 
-    if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch))) {
+    bool is_refused = refuse_all(req);
+    if (!is_refused && batch->is_atomic)
+        is_refused = refuse_atomic(req, batch);
+    if (!is_refused) {
         if (batch->is_atomic)
             set_etag(req, batch);
         write_results(req, batch);
@@ -442,12 +469,14 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
             refuse_whole(req, item->err, item->why, i);
             return false;
         }
-        if ((i > 0 && item->has_expected_last_seq) || command_original_is_import(&item->original)) {
+
+        bool is_import = command_original_is_import(&item->original);
+        bool has_late_condition = i > 0 && item->has_expected_last_seq;
+        if (is_import || has_late_condition) {
             struct why why;
             why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, %s",
-                    command_original_is_import(&item->original)
-                        ? "no message may have 'message_seq', 'import_position', 'deleted' or 'skipped'"
-                        : "only the first message may have 'expected_last_seq'");
+                    is_import ? "no message may have 'message_seq', 'import_position', 'deleted' or 'skipped'"
+                              : "only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
         }
@@ -460,15 +489,14 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
  * correction. This applies to all channels of the batch, because the channel of an invalid message may be unknown. */
 static void refuse_later_imports(struct request *req, struct batch_request *batch)
 {
-    struct why *why = NULL;
+    struct why *why = NULL; /* set from the first invalid message on */
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
-        /* `why` is set from the first invalid message on. */
+        bool has_only_position = item->original.import_position.count != 0 && item->original.seq == 0;
         if (item->err != OK && why == NULL) {
             why = arena_alloc(&req->arena, sizeof(*why));
             why_set(why, ERR_BATCH_FAILED,
                     "it has an 'import_position', and an earlier message of the batch is invalid");
-        } else if (item->err == OK && why != NULL && item->original.import_position.count != 0 &&
-                   item->original.seq == 0) {
+        } else if (item->err == OK && why != NULL && has_only_position) {
             item->err = why->err;
             item->why = why;
         }
@@ -522,24 +550,22 @@ static enum err read_if_match(struct request *req, struct batch_request *batch, 
 static bool check_size(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
-        uint64_t bytes = batch->groups[i].bytes + 4096;
+        uint64_t bytes = batch->groups[i].bytes + COMMAND_SPARE_BYTES;
         if (bytes <= HTTP_COMMAND_MAX_BYTES)
             continue;
         struct why why;
-        why_set(&why, ERR_TOO_LARGE, "the messages of slot %u need %llu bytes in the log, but at most %d are allowed",
-                batch->groups[i].slot, (unsigned long long)bytes, HTTP_COMMAND_MAX_BYTES);
+        why_set(&why, ERR_TOO_LARGE,
+                "the messages of slot %u need %" PRIu64 " bytes in the log, but at most %d are allowed",
+                batch->groups[i].slot, bytes, HTTP_COMMAND_MAX_BYTES);
         reply_problem(req, ERR_TOO_LARGE, &why);
         return false;
     }
     return true;
 }
 
-/* Sends the command of each slot. Returns false if there is no valid message to send. */
-static bool start_calls(struct request *req, struct batch_request *batch)
+/* Sends the command of each slot. */
+static void start_calls(struct request *req, struct batch_request *batch)
 {
-    if (batch->groups_count == 0)
-        return false;
-
     struct node_call *calls = arena_alloc(&req->arena, batch->groups_count * sizeof(*calls));
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         struct slot_group *group = &batch->groups[i];
@@ -548,7 +574,6 @@ static bool start_calls(struct request *req, struct batch_request *batch)
     }
 
     request_wait_calls(req, calls, batch->groups_count, reply);
-    return true;
 }
 
 /* Handles a batch. with_channel: each message names its channel. Otherwise the path names it. */
@@ -585,8 +610,12 @@ static void start(struct request *req, bool with_channel)
     if (is_dry_run && is_atomic && refuse_atomic(req, batch))
         return;
 
-    if (check_size(req, batch) && (is_dry_run || !start_calls(req, batch)))
-        write_results(req, batch);
+    if (!check_size(req, batch))
+        return;
+    if (is_dry_run || batch->groups_count == 0)
+        write_results(req, batch); /* there is nothing to send */
+    else
+        start_calls(req, batch);
 }
 
 void batch_channel_run(struct request *req)

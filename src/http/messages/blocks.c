@@ -46,7 +46,9 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     if (page->count > sorted)
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
 
-    page->more |= (found->more && page->count > 0) || page->count > page->limit;
+    bool slot_has_more = found->more && page->count > 0;
+    if (slot_has_more || page->count > page->limit)
+        page->more = true;
     page->count = MIN(page->count, page->limit);
 }
 

@@ -146,7 +146,11 @@ struct channels_state {
     struct msg_query *queries; /* one for each call */
 };
 
-enum { CURSOR_TIME, CURSOR_TYPE, PIECE_MIN = 4 };
+enum { CURSOR_TIME, CURSOR_TYPE };
+enum {
+    PIECE_MIN = 4,         /* a "piece" is what one query reads of a slot */
+    SCOPE_TYPE_STEP = 8192 /* above any slot + 1, so that each pair of type and slot gives another scope */
+};
 
 static int compare_ranks(const struct rank *a, const struct rank *b)
 {
@@ -240,8 +244,9 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
         ret->channels.after = state->after.channel;
 }
 
-/* Adds the channels of one answer to the candidates, and decides whether to read more of slot scan.at. */
-static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
+/* Adds the channels of one answer to the candidates, if they can be on the page. Returns the rank of the answer's last
+ * channel, which has an empty id if there is none. */
+static struct rank add_candidates(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct buf json = BUF_INIT;
@@ -249,34 +254,47 @@ static void take_piece(struct request *req, struct channels_state *state, const 
     for (uint32_t i = 0; i < found->count; i++) {
         const struct msg_channel *channel = &found->channels[i];
         rank = (struct rank){state->is_recent ? channel->last_timestamp_ms : 0, channel->channel};
-        bool is_earlier = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
+        bool is_on_earlier_page = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
         bool is_left_out = channel->message_count == 0 && !state->has_empty;
-        state->passed += is_left_out;
-        if (is_earlier || is_left_out || is_beyond(state, &rank))
+        if (is_left_out)
+            state->passed++;
+        if (is_on_earlier_page || is_left_out || is_beyond(state, &rank))
             continue;
+
         buf_clear(&json);
         write_channel(req, &json, channel, slot_scan_call(scan)->leader, true);
         add_candidate(req, state, (struct ranked_channel){rank, buf_bytes(&json)});
     }
     buf_done(&json);
+    return rank;
+}
+
+/* Takes one answer of slot scan.at, and decides whether to read more of that slot. */
+static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
+{
+    struct slot_scan *scan = &state->scan;
+    struct rank last = add_candidates(req, state, found);
 
     /* Trimming sorts and copies all candidates, so it waits until there are a quarter too many. */
     if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
         trim(req, state);
 
-    scan->more = found->more && rank.channel.id.len > 0 && (state->is_recent || !is_beyond(state, &rank));
+    /* In a list by name, the rest of the slot sorts after `last`. So it is not needed if `last` is beyond the page. */
+    scan->more = found->more && last.channel.id.len > 0;
+    if (scan->more && !state->is_recent && is_beyond(state, &last))
+        scan->more = false;
     state->piece = MIN(2 * found->count, HTTP_PIECE_ITEMS);
     state->read_count += found->count;
 
     /* A slot with many empty channels must not make the request long. The page ends here, and the next one
      * continues. */
     if (scan->more && !state->is_recent && state->passed >= state->passed_max) {
-        keep_rank(&state->horizon, rank);
+        keep_rank(&state->horizon, last);
         scan->more = false;
     }
 
     if (scan->more) {
-        keep_rank(&state->read, rank);
+        keep_rank(&state->read, last);
     } else {
         state->read.rank = (struct rank){0};
         state->passed = 0;
@@ -475,14 +493,15 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     if (err != OK)
         return err;
 
-    state->type = type == UINT64_MAX ? -1 : (int)type;
+    state->type = type == UINT64_MAX ? CHANNEL_TYPE_ANY : (int)type;
     err = access_check_selection(
         req, &(struct selection){.channel_type = type_filter_of(state->type), .channel_prefix = state->prefix}, why);
     if (err != OK)
         return err;
 
-    scan->at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
-    scan->end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
+    bool is_one_slot = slot != UINT64_MAX;
+    scan->at = is_one_slot ? (uint32_t)slot : 0;
+    scan->end = is_one_slot ? (uint32_t)slot + 1 : slots;
 
     /* The first query asks a slot for twice its even share of the page, so that most slots need only one. */
     uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN;
@@ -490,9 +509,11 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     state->first_piece = state->is_recent ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
 
     /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. */
-    state->scope = cursor_scope(state->is_recent ? "recent channels" : "channels", (struct channel){0, BYTES_NONE},
-                                state->prefix) +
-                   (uint64_t)(state->type + 1) * 8192 + (slot == UINT64_MAX ? 0 : slot + 1);
+    const char *list = state->is_recent ? "recent channels" : "channels";
+    state->scope = cursor_scope(list, (struct channel){0, BYTES_NONE}, state->prefix);
+    state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP;
+    if (is_one_slot)
+        state->scope += slot + 1;
     return read_cursor(req, state, why);
 }
 

@@ -80,7 +80,8 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     state->all = answer.consumers;
     for (uint32_t i = 0; i < state->all.count; i++) {
         const struct consumer_state *item = &state->all.items[i];
-        if ((req->name.len == 0 || bytes_is_equal(item->stated.name, req->name)) && is_visible(req, &item->stated))
+        bool is_asked_for = req->name.len == 0 || bytes_is_equal(item->stated.name, req->name);
+        if (is_asked_for && is_visible(req, &item->stated))
             state->shown[state->count++] = item;
     }
     return true;
@@ -112,7 +113,8 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
 
     for (uint32_t i = 0; err == OK && i < state->count; i++) {
         uint64_t since_ms = consumer_pending_since(state->shown[i], answer.lags.since_ms[i]);
-        if (since_ms != 0 && (state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i]))
+        bool is_earliest = state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i];
+        if (since_ms != 0 && is_earliest)
             state->pending_since_ms[i] = since_ms;
     }
 
@@ -400,13 +402,13 @@ static void put_read(struct request *req)
     enum err err = stored == NULL ? OK : error_of(req, consumer_check_same(&stored->stated, stated), &why);
     if (err != OK)
         reply_problem(req, err, &why);
-    else if (!choose_action(state, stored))
+    else if (!choose_action(state, stored)) /* nothing would change */
         read_slots(req, state, show);
     else if (!is_right_feed(state, stored))
         reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
     else if (is_applied_here(req, stated))
         send_command(req);
-    else
+    else /* the slots must first show that the cursor is not in the future */
         read_slots(req, state, send_command);
 }
 
@@ -471,7 +473,9 @@ static enum err read_body(struct request *req, struct consumers_request *state, 
 void consumer_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    start(req, read_body(req, prepare_change(req), &why), &why, put_read);
+    struct consumers_request *state = prepare_change(req);
+    enum err err = read_body(req, state, &why);
+    start(req, err, &why, put_read);
 }
 
 /* Continues a DELETE after slot 0 was read. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes that read the delete log: the state of one delete on each replica, its certificate, and lists of delete
  * records as JSON or CSV. */
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -78,11 +79,14 @@ static void write_replicas(struct buf *out, const struct status_state *state)
     const struct msg_proof *proof = &state->proof;
     jwrite_key(out, "replicas");
     buf_put_u8(out, '[');
-    for (uint32_t i = 0; proof->is_purged && i < proof->replicas.count; i++)
-        write_replica(out, proof->replicas.ids[i], PURGED, "");
-    for (uint32_t i = 0; !proof->is_purged && i < state->answers->items_count; i++) {
-        const struct node_admin_item *item = &state->answers->items[i];
-        write_replica(out, item->node, state_of(item, state), item->skipped_reason);
+    if (proof->is_purged) { /* the proof lists the replicas that the slot had at that time */
+        for (uint32_t i = 0; i < proof->replicas.count; i++)
+            write_replica(out, proof->replicas.ids[i], PURGED, "");
+    } else {
+        for (uint32_t i = 0; i < state->answers->items_count; i++) {
+            const struct node_admin_item *item = &state->answers->items[i];
+            write_replica(out, item->node, state_of(item, state), item->skipped_reason);
+        }
     }
     buf_put_u8(out, ']');
 
@@ -98,7 +102,7 @@ static void reply_status(struct request *req, const struct status_state *state)
 {
     const struct msg_delete_record *record = &state->record;
     struct buf *out = &req->out;
-    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)state->log_index);
+    buf_printf(out, "{\"delete_id\":\"%u-%" PRIu64 "\"", req->slot, state->log_index);
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
     delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
@@ -136,9 +140,17 @@ static void refuse_certificate(struct request *req, const struct status_state *s
 /* Returns whether the client waits for a state that the delete has not reached yet. */
 static bool is_awaited(const struct status_state *state)
 {
-    return (state->wait == WAIT_APPLIED && !state->proof.is_applied) ||
-           (state->wait == WAIT_PURGED && !state->proof.is_purged) ||
-           (state->wait == WAIT_CONFIRMED && !state->confirmations.is_confirmed);
+    switch (state->wait) {
+    case WAIT_APPLIED:
+        return !state->proof.is_applied;
+    case WAIT_PURGED:
+        return !state->proof.is_purged;
+    case WAIT_CONFIRMED:
+        return !state->confirmations.is_confirmed;
+    case WAIT_NONE:
+        break;
+    }
+    return false;
 }
 
 static void read_slot(struct request *req);
@@ -223,8 +235,7 @@ static void slot_read(struct request *req)
     /* Use the same error as msg_get_delete, so that a token without access to the channel cannot tell that the delete
      * exists. */
     if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
-        err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%llu", req->slot,
-                      (unsigned long long)state->log_index);
+        err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64, req->slot, state->log_index);
 
     if (err != OK)
         reply_problem(req, err, &why);
@@ -280,9 +291,10 @@ static void start_status(struct request *req, bool is_certificate)
     state->answers = arena_zero(&req->arena, sizeof(*state->answers));
 
     enum err err = read_id(req, state, &why);
-    if (err == OK)
-        err =
-            is_certificate ? confirmations_read_wait(req, false, &state->until_ms, &why) : read_wait(req, state, &why);
+    if (err == OK && is_certificate)
+        err = confirmations_read_wait(req, false, &state->until_ms, &why);
+    else if (err == OK)
+        err = read_wait(req, state, &why);
 
     if (err == OK)
         read_slot(req);
@@ -317,7 +329,7 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     uint32_t count = record->ranges_count;
     buf_put_u8(out, '{');
     jwrite_key(out, "delete_id");
-    buf_printf(out, "\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
+    buf_printf(out, "\"%u-%" PRIu64 "\"", record->slot, record->log_index);
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
 
@@ -374,16 +386,15 @@ static void write_csv_head(struct buf *out)
 
 static void write_csv_record(struct buf *out, const struct msg_delete_record *record)
 {
-    buf_printf(out, "%u-%llu,%u", record->slot, (unsigned long long)record->log_index, record->channel.type);
+    buf_printf(out, "%u-%" PRIu64 ",%u", record->slot, record->log_index, record->channel.type);
     write_csv_text(out, record->channel.id);
 
     buf_put_u8(out, ',');
     for (uint32_t i = 0; i < record->ranges_count; i++)
-        buf_printf(out, "%s%llu-%llu", i == 0 ? "" : " ", (unsigned long long)record->ranges[i].start,
-                   (unsigned long long)record->ranges[i].end);
+        buf_printf(out, "%s%" PRIu64 "-%" PRIu64, i == 0 ? "" : " ", record->ranges[i].start, record->ranges[i].end);
 
-    buf_printf(out, ",%llu,%llu,%llu", (unsigned long long)record->deleted_count,
-               (unsigned long long)record->deleted_at_ms, (unsigned long long)record->log_index);
+    buf_printf(out, ",%" PRIu64 ",%" PRIu64 ",%" PRIu64, record->deleted_count, record->deleted_at_ms,
+               record->log_index);
 
     struct fields given = delete_origin_given(&record->origin);
     for (uint32_t i = 0; i < given.count; i++)
@@ -552,8 +563,9 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 {
     struct bytes text;
     struct cursor cursor;
-    state->scope =
-        cursor_scope_of_selection("deletes", &state->channels) + (state->is_one_slot ? state->scan.at + 1 : 0);
+    state->scope = cursor_scope_of_selection("deletes", &state->channels);
+    if (state->is_one_slot)
+        state->scope += state->scan.at + 1;
 
     if (!query_find(&req->query, "cursor", &text))
         return OK;

@@ -3,6 +3,8 @@
  * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
  * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
  * given seqs needs no read (needs_read). */
+#include <inttypes.h>
+
 #include "base/ranges.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/deletes.h"
@@ -46,16 +48,15 @@ static void set_range(struct request *req, struct delete_state *state, uint64_t 
 
 static enum err bad_range(uint64_t start, uint64_t end, struct why *why)
 {
-    return why_set(why, ERR_BAD_RANGE, "'start_seq' is %llu, but must not be above 'end_seq', which is %llu",
-                   (unsigned long long)start, (unsigned long long)end);
+    return why_set(why, ERR_BAD_RANGE, "'start_seq' is %" PRIu64 ", but must not be above 'end_seq', which is %" PRIu64,
+                   start, end);
 }
 
 /* Reads a whole number of at least min. value is NULL if the member is missing; name is for the error. */
 static enum err read_seq(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret, struct why *why)
 {
     if (value == NULL || value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < (int64_t)min)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to 2^63-1", name,
-                       (unsigned long long)min);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %" PRIu64 " to 2^63-1", name, min);
     *ret = (uint64_t)value->integer;
     return OK;
 }
@@ -65,7 +66,9 @@ static enum err read_range(const struct jvalue *object, struct range *ret, struc
     enum err err = read_seq(jvalue_find(object, "start_seq"), "start_seq", 1, &ret->start, why);
     if (err == OK)
         err = read_seq(jvalue_find(object, "end_seq"), "end_seq", 1, &ret->end, why);
-    return err == OK && ret->start > ret->end ? bad_range(ret->start, ret->end, why) : err;
+    if (err == OK && ret->start > ret->end)
+        return bad_range(ret->start, ret->end, why);
+    return err;
 }
 
 /* Stores the ranges in the arena, sorted and merged. */
@@ -117,23 +120,29 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
 {
     const struct node *node = http_node(req->http);
     uint64_t now_ms = node_time_ms(node);
-    if (times_parse(text, now_ms, ret_ms)) {
+    if (!times_parse(text, now_ms, ret_ms))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'before' must be an RFC 3339 time, milliseconds since 1970, or a duration "
+                       "before now like -1h");
+
+    /* A duration counts back from the time that a majority confirms, so that one wrong clock deletes nothing early. */
+    bool is_duration = text.data[0] == '-';
+    if (is_duration) {
         uint64_t trusted_ms = node_ago_ms(node, 0);
-        if (text.data[0] == '-' && trusted_ms == 0)
+        if (trusted_ms == 0)
             return why_set(
                 why, ERR_UNREADY,
                 "a duration in 'before' needs a confirmed time: see the alarms of this node, or give a time");
-        if (text.data[0] == '-')
-            *ret_ms = trusted_ms - MIN(now_ms - *ret_ms, trusted_ms);
-        else if (*ret_ms > now_ms + BEFORE_AHEAD_MAX_MS)
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'before' is more than a day in the future; a number must be "
-                           "milliseconds since 1970");
+        uint64_t ago_ms = now_ms - *ret_ms;
+        *ret_ms = trusted_ms - MIN(ago_ms, trusted_ms);
         return OK;
     }
-    return why_set(why, ERR_BAD_PARAMETER,
-                   "'before' must be an RFC 3339 time, milliseconds since 1970, or a duration "
-                   "before now like -1h");
+
+    if (*ret_ms > now_ms + BEFORE_AHEAD_MAX_MS)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'before' is more than a day in the future; a number must be "
+                       "milliseconds since 1970");
+    return OK;
 }
 
 static enum err read_before(struct request *req, const struct jvalue *value, struct delete_state *state,
@@ -157,29 +166,33 @@ static bool has(const struct jvalue *body, const char *name)
  * `ranges`: that is a "plan", the ranges that an earlier dry run has found, and these are then deleted. */
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
-    bool range = has(body, "start_seq") || has(body, "end_seq");
+    bool is_one_range = has(body, "start_seq") || has(body, "end_seq");
     state->request.has_plan = has(body, "ranges") && (has(body, "keep") || has(body, "before"));
-    int forms = range + (has(body, "ranges") && !state->request.has_plan) + has(body, "seqs") + has(body, "keep") +
-                has(body, "before");
+    bool is_range_list = has(body, "ranges") && !state->request.has_plan;
+    int forms = is_one_range + is_range_list + has(body, "seqs") + has(body, "keep") + has(body, "before");
     if (forms != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
                        "'seqs', 'keep' and 'before', but has %d",
                        forms);
 
-    if (range) {
-        struct range one = {0, 0};
-        enum err read = read_range(body, &one, why);
-        set_range(req, state, one.start, one.end);
-        return read;
-    }
-
-    enum err err = has(body, "ranges") ? read_list(req, jvalue_find(body, "ranges"), true, state, why) : OK;
-    if (err != OK || (has(body, "ranges") && !state->request.has_plan))
+    if (is_one_range) {
+        struct range range = {0, 0};
+        enum err err = read_range(body, &range, why);
+        set_range(req, state, range.start, range.end);
         return err;
-
+    }
+    if (is_range_list)
+        return read_list(req, jvalue_find(body, "ranges"), true, state, why);
     if (has(body, "seqs"))
         return read_list(req, jvalue_find(body, "seqs"), false, state, why);
+
+    /* read_list sets the form to MSG_DELETE_RANGES, so a plan is read before `keep` or `before`. */
+    if (state->request.has_plan) {
+        enum err err = read_list(req, jvalue_find(body, "ranges"), true, state, why);
+        if (err != OK)
+            return err;
+    }
     if (has(body, "keep")) {
         state->request.form = MSG_DELETE_KEEP;
         return read_seq(jvalue_find(body, "keep"), "keep", 0, &state->request.keep, why);
@@ -208,7 +221,7 @@ static void write_ids(struct request *req, const struct delete_parts *parts)
     jwrite_key(&req->out, "delete_ids");
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < parts->count; i++)
-        buf_printf(&req->out, "%s\"%u-%llu\"", i == 0 ? "" : ",", req->slot, (unsigned long long)parts->log_indexes[i]);
+        buf_printf(&req->out, "%s\"%u-%" PRIu64 "\"", i == 0 ? "" : ",", req->slot, parts->log_indexes[i]);
     buf_put_u8(&req->out, ']');
 }
 
@@ -222,7 +235,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
     if (log_index == 0)
         buf_append_string(out, "null");
     else
-        buf_printf(out, "\"%u-%llu\"", req->slot, (unsigned long long)log_index);
+        buf_printf(out, "\"%u-%" PRIu64 "\"", req->slot, log_index);
     write_ids(req, &state->parts);
 
     jwrite_member_u64(out, "channel_type", req->channel.type);
@@ -283,8 +296,8 @@ static void write_refusal(struct request *req, enum err err, struct why *why, co
     }
 
     if (err == ERR_END_BEYOND_LAST)
-        why_set(why, err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
-                (unsigned long long)last_seq);
+        why_set(why, err, "a range ends above the last seq, which is %" PRIu64 ": to end it there, set 'clamp'",
+                last_seq);
     reply_problem_begin(req, err, why);
     if (err == ERR_END_BEYOND_LAST || err == ERR_SEQ_MISMATCH)
         jwrite_member_u64(&req->out, "last_seq", last_seq);
@@ -298,7 +311,9 @@ static void delete_done(struct request *req)
     enum err_kind kind = err_kind(req->call.err);
     reply_set_applied(req, req->call.applied_index);
 
-    if (kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN || (req->call.err != OK && state->parts.count > 0)) {
+    bool is_outcome_unknown = kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN;
+    bool is_partly_applied = req->call.err != OK && state->parts.count > 0;
+    if (is_outcome_unknown || is_partly_applied) {
         write_unfinished(req, state);
         return;
     }
@@ -362,9 +377,10 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
 
-    /* A request is sent even if its messages are gone already: the slot must know of it, for an undo. */
-    bool is_read = err == OK || err == ERR_END_BEYOND_LAST;
-    bool has_demand = is_read && !state->dry_run && preview->demand.last_seq != 0;
+    /* A request is sent even if its messages are gone already, so that no undo brings them back. The command then
+     * carries what was asked for as its "demand" (struct delete_demand). */
+    bool has_preview = err == OK || err == ERR_END_BEYOND_LAST;
+    bool has_demand = has_preview && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 

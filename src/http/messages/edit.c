@@ -4,6 +4,7 @@
  * Whether the edit succeeds is decided when its command is applied. A linearizable read still comes first, to keep the
  * payload of an edit that is sure to fail out of the Raft log. That payload may be the text of a deleted message. In
  * the log, it would delay certificates of erasure until the next purge. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "http/messages/delete_reply.h"
@@ -34,8 +35,10 @@ static enum err read_json(struct request *req, struct message_input *item, struc
                            members[i]);
 
     enum err err = jvalue_parse(req->body, 1, &req->arena, &body, why);
-    if (err != OK || message_input_read_json(req, body, false, item) != OK)
+    if (err != OK)
         return err;
+    if (message_input_read_json(req, body, false, item) != OK)
+        return OK;
 
     err = json_fields_bool(body, "erase", ret_erases, why);
     if (err == OK)
@@ -92,9 +95,8 @@ static void refuse(struct request *req, enum err err, uint64_t version)
 {
     struct why why = {.err = OK};
     if (err == ERR_VERSION_MISMATCH)
-        why_set(&why, err, "%s does not match: the version is %llu",
-                req->headers.if_match != NULL ? "'If-Match' or 'expected_version'" : "'expected_version'",
-                (unsigned long long)version);
+        why_set(&why, err, "%s does not match: the version is %" PRIu64,
+                req->headers.if_match != NULL ? "'If-Match' or 'expected_version'" : "'expected_version'", version);
     reply_problem_begin(req, err, &why);
     if (err == ERR_VERSION_MISMATCH)
         jwrite_member_u64(&req->out, "version", version);
@@ -119,7 +121,7 @@ static void write_result(struct request *req, const struct msg_edit_result *resu
     jwrite_member_u64(out, "version", result->version);
     jwrite_member_u64(out, "edited_at", result->edited_ms);
     jwrite_member_bool(out, "duplicate", result->duplicate);
-    buf_printf(out, ",\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)result->delete_index);
+    buf_printf(out, ",\"delete_id\":\"%u-%" PRIu64 "\"", req->slot, result->delete_index);
     delete_reply_write_purged(out, !result->duplicate);
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "log_index", result->delete_index);
@@ -162,7 +164,7 @@ static void message_read(struct request *req)
 
     uint64_t version = message_version(&answer.message.body);
     bool matches = etag_matches_message(req, &answer.message);
-    if (!state->has_version)
+    if (!state->has_version) /* an ETag that does not match may come from a retry of the last edit */
         edit->expected_version = matches ? version : version - 1;
 
     /* Two edits can succeed: the one that replaces the current version, and a retry of the one that made it. */

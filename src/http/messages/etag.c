@@ -2,6 +2,7 @@
 /* Formats the ETags of channels and messages, and checks If-Match against them (etag.h). */
 #include "http/messages/etag.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,8 +10,7 @@
 /* The ETag of a held channel has a suffix, so that a cache notices when the hold is lifted. If-Match ignores it. */
 static void format(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version, bool is_held)
 {
-    int len = snprintf(ret_text, size, "\"%llx-%llx%s\"", (unsigned long long)last_seq,
-                       (unsigned long long)delete_version, is_held ? "-h" : "");
+    int len = snprintf(ret_text, size, "\"%" PRIx64 "-%" PRIx64 "%s\"", last_seq, delete_version, is_held ? "-h" : "");
     assert(len > 0 && (size_t)len < size);
 }
 
@@ -29,9 +29,12 @@ void etag_set_sent(struct request *req, const struct etag *if_match, const struc
  * a restore. */
 static void format_message(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
 {
-    const uint64_t edit[] = {message->body.edits, message->body.edited_ms};
-    uint64_t number = edit[0] == 0 ? message->message_id : hash64_of(bytes_of(edit, sizeof(edit)), message->message_id);
-    snprintf(ret_text, size, "\"%llu%s\"", (unsigned long long)number, is_raw ? "r" : "");
+    uint64_t number = message->message_id;
+    if (message->body.edits != 0) {
+        const uint64_t edit[] = {message->body.edits, message->body.edited_ms};
+        number = hash64_of(bytes_of(edit, sizeof(edit)), message->message_id);
+    }
+    snprintf(ret_text, size, "\"%" PRIu64 "%s\"", number, is_raw ? "r" : "");
 }
 
 void etag_set_message(struct request *req, const struct msg_message *message, bool is_raw)
@@ -41,13 +44,15 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
-    char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
-
     /* etag_read accepts a missing header, "*", and the ETag of a channel, which is what a send returns. */
     struct etag sent;
-    if (etag_read(req, &sent, NULL) == OK)
-        return sent.kind != ETAG_EXACT || (sent.last_seq == message->seq && message->body.edits == 0);
+    if (etag_read(req, &sent, NULL) == OK) {
+        if (sent.kind != ETAG_EXACT)
+            return true;
+        return sent.last_seq == message->seq && message->body.edits == 0;
+    }
 
+    char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
     format_message(of_json, sizeof(of_json), message, false);
     format_message(of_raw, sizeof(of_raw), message, true);
     return strcmp(req->headers.if_match, of_json) == 0 || strcmp(req->headers.if_match, of_raw) == 0;
@@ -60,8 +65,9 @@ enum err etag_add_condition(const struct etag *etag, struct command_part *part, 
         return OK;
 
     if (part->has_expected_last_seq && part->expected_last_seq != etag->last_seq)
-        return why_set(why, ERR_BAD_PARAMETER, "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
-                       (unsigned long long)part->expected_last_seq, (unsigned long long)etag->last_seq);
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'expected_last_seq' is %" PRIu64 ", but 'If-Match' is the ETag for %" PRIu64,
+                       part->expected_last_seq, etag->last_seq);
 
     part->has_expected_last_seq = part->has_expected_delete_version = true;
     part->expected_last_seq = etag->last_seq;
@@ -84,14 +90,16 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;
-        format(tag, sizeof(tag), ret->last_seq, ret->delete_version, *end == '-');
+        bool is_held = *end == '-';
+        format(tag, sizeof(tag), ret->last_seq, ret->delete_version, is_held);
         if (strcmp(tag, text) == 0) /* accept only the exact form that format() writes */
             ret->kind = ETAG_EXACT;
     }
-    return ret->kind == ETAG_EXACT ? OK
-                                   : why_set(why, ERR_BAD_PARAMETER,
-                                             "'If-Match' must be the ETag of the channel, from "
-                                             "/v1/channels/{type}/{id} or from a send, or *");
+    if (ret->kind != ETAG_EXACT)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'If-Match' must be the ETag of the channel, from "
+                       "/v1/channels/{type}/{id} or from a send, or *");
+    return OK;
 }
 
 enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why)
@@ -99,11 +107,13 @@ enum err etag_check(const struct etag *etag, const struct msg_channel *channel, 
     if (etag->kind == ETAG_ANY && channel->message_count == 0)
         return why_set(why, ERR_CHANNEL_EMPTY, "%s", err_sentence(ERR_CHANNEL_EMPTY));
     bool is_changed = channel->last_seq != etag->last_seq || channel->delete_version != etag->delete_version;
-    return etag->kind == ETAG_EXACT && is_changed ? etag_mismatch(channel->last_seq, why) : OK;
+    if (etag->kind == ETAG_EXACT && is_changed)
+        return etag_mismatch(channel->last_seq, why);
+    return OK;
 }
 
 enum err etag_mismatch(uint64_t last_seq, struct why *why)
 {
-    return why_set(why, ERR_SEQ_MISMATCH, "'If-Match' does not match: the channel has changed, its last seq is %llu",
-                   (unsigned long long)last_seq);
+    return why_set(why, ERR_SEQ_MISMATCH,
+                   "'If-Match' does not match: the channel has changed, its last seq is %" PRIu64, last_seq);
 }

@@ -2,6 +2,8 @@
 /* GET .../messages:export sends a range of messages as NDJSON and reads one page at a time. Every
  * seq of the range appears once, as a message or in a deleted or damaged range. The last line has the total,
  * so that clients detect an incomplete export. */
+#include <inttypes.h>
+
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
@@ -33,22 +35,23 @@ static void write_hole(struct buf *out, const char *what, struct range hole)
 /* Writes the messages of a page. Each deleted or damaged range comes before the first message that follows it. */
 static void write_page(struct export *export, const struct msg_page *page, struct buf *out)
 {
-    uint32_t holes_at = 0, damaged_at = 0;
+    uint32_t deleted_at = 0, damaged_at = 0;
     for (uint32_t i = 0; i <= page->messages_count; i++) {
-        bool is_end = i == page->messages_count;
-        while (holes_at < page->deleted_count && (is_end || page->deleted[holes_at].start < page->messages[i].seq)) {
-            struct range hole = page->deleted[holes_at++];
+        bool is_end = i == page->messages_count; /* an extra pass writes the ranges after the last message */
+        uint64_t next_seq = is_end ? UINT64_MAX : page->messages[i].seq;
+        while (deleted_at < page->deleted_count && page->deleted[deleted_at].start < next_seq) {
+            struct range hole = page->deleted[deleted_at++];
             export->deleted += hole.end - hole.start + 1;
             write_hole(out, "deleted_range", hole);
         }
-        for (; damaged_at < page->damaged_count && (is_end || page->damaged[damaged_at].start < page->messages[i].seq);
-             damaged_at++) {
-            struct range hole = page->damaged[damaged_at];
+        while (damaged_at < page->damaged_count && page->damaged[damaged_at].start < next_seq) {
+            struct range hole = page->damaged[damaged_at++];
             export->damaged += hole.end - hole.start + 1;
             write_hole(out, "damaged_range", hole);
         }
         if (is_end)
             break;
+
         export->messages++;
         payload_write_message(out, &page->messages[i]);
         buf_put_u8(out, '\n');
@@ -145,8 +148,8 @@ void export_run(struct request *req)
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &export->to, &why);
     if (err == OK && export->to != 0 && export->next > export->to)
-        err = why_set(&why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
-                      (unsigned long long)export->next, (unsigned long long)export->to);
+        err = why_set(&why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, export->next,
+                      export->to);
 
     if (err != OK)
         reply_problem(req, err, &why);

@@ -11,6 +11,7 @@
  *
  * A slot that fails is reported as unavailable and tried again, while the others continue. Before the reply begins,
  * check_slots reads each slot once, only to validate the cursor. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "http/messages/delete_reply.h"
@@ -37,7 +38,7 @@ enum {
     PATIENCE_MS = 1000     /* timeout of a slot's READ; grows by this much with each failure */
 };
 
-/* The stream's state for one slot, in addition to the cursor. */
+/* A "lane": the stream's state for one slot, in addition to the cursor. */
 struct lane {
     uint64_t sent_id;   /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
     uint64_t rested_ms; /* the slot is not read before this time */
@@ -51,7 +52,8 @@ struct lane {
 struct feed {
     struct feed_filter filter;
     struct feed_cursor cursor;
-    bool begins_now, has_answer;
+    bool begins_now; /* from=now: only later changes are sent */
+    bool has_answer; /* some slot has answered check_slots */
     /* no slot answered check_slots in time, so it is repeated with the full request timeout */
     bool is_patient;
     struct lane *lanes; /* one for each slot */
@@ -69,8 +71,8 @@ struct feed {
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
 
-    bool has_moved; /* the next cursor event would differ from the last */
-    uint64_t shown_ms;
+    bool has_moved;    /* the next cursor event would differ from the last */
+    uint64_t shown_ms; /* when the last cursor event was written; 0: none was */
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
@@ -85,7 +87,7 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
     write_channel(out, event->channel);
     delete_reply_write_ranges(out, "ranges", event->ranges, event->ranges_count);
     if (event->number != 0)
-        buf_printf(out, ",\"delete_id\":\"%u-%llu\"", slot, (unsigned long long)event->number);
+        buf_printf(out, ",\"delete_id\":\"%u-%" PRIu64 "\"", slot, event->number);
     else
         jwrite_member_null(out, "delete_id");
     jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
@@ -171,8 +173,10 @@ static uint64_t patience_ms(struct request *req, const struct lane *lane)
 static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 {
     struct lane *lane = &feed->lanes[slot];
-    feed->has_moved |= lane->failures == 0;
-    lane->failures += lane->failures < UINT16_MAX;
+    if (lane->failures == 0)
+        feed->has_moved = true; /* the next cursor event lists the slot as unavailable */
+    if (lane->failures < UINT16_MAX)
+        lane->failures++;
     lane->is_behind = true;
     lane->rested_ms = clock_mono_ms() + pause_ms;
 }
@@ -215,11 +219,14 @@ static enum err read_batch(struct request *req, const struct node_call *call, st
         return why_set(why, call->err, "%s", call->why.text);
 
     enum err err = node_answer(http_node(req->http), call, 0, arena, &answer, why);
-    if (err == OK && answer.feed.next.scan.phase != FEED_NO_SCAN && answer.feed.next.scan.slot != call->slot)
+    if (err != OK)
+        return err;
+
+    const struct feed_scan *scan = &answer.feed.next.scan;
+    if (scan->phase != FEED_NO_SCAN && scan->slot != call->slot)
         return why_set(why, ERR_BAD_FORMAT, "the answer for slot %u is of another slot", call->slot);
-    if (err == OK)
-        *ret = answer.feed;
-    return err;
+    *ret = answer.feed;
+    return OK;
 }
 
 /* Returns whether a query has refused the client's cursor. Trying again would not help then. */
@@ -233,8 +240,10 @@ static void advance(struct feed *feed, const struct node_call *call, const struc
 {
     struct lane *lane = &feed->lanes[call->slot];
     uint64_t now_ms = clock_mono_ms();
-    feed->has_moved |=
-        batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0 || batch->more || lane->is_behind;
+    bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
+    bool is_or_was_behind = batch->more || lane->is_behind;
+    if (has_progress || is_or_was_behind)
+        feed->has_moved = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
 
     /* The cursor has no channel names, so the stream keeps the name at which a scan continues. */
@@ -293,9 +302,12 @@ static bool has_answer_left(const struct feed *feed)
  * with them and is narrower, so that fewer READs are wasted. Otherwise the width doubles, up to ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
-    if (feed->turn < feed->asked)
+    if (feed->turn < feed->asked) {
         feed->next_slot = feed->calls[feed->turn].slot;
-    feed->width = feed->turn < feed->asked ? feed->turn + 1 : MIN(2 * feed->width, ROUND_SLOTS);
+        feed->width = feed->turn + 1;
+    } else {
+        feed->width = MIN(2 * feed->width, ROUND_SLOTS);
+    }
 
     for (uint32_t i = 0; i < feed->asked; i++)
         node_call_free_result(&feed->calls[i]);
@@ -311,10 +323,14 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     bool has_time = feed->turn == 0 || clock_mono_ms() < feed->round_end_ms;
 
     /* Every slot gets a first turn, for its READ. Later turns are for the slots that can be read again without one. */
-    for (uint32_t i = 0; has_time && err == OK && i < feed->asked && req->out.len < PART_BYTES; i++, feed->turn++) {
+    for (uint32_t i = 0; i < feed->asked; i++, feed->turn++) {
+        if (!has_time || err != OK || req->out.len >= PART_BYTES)
+            break;
         uint32_t at = feed->turn % feed->asked;
-        if (feed->turn >= feed->asked && !can_repeat(feed, &feed->calls[at]))
+        bool is_first_turn = feed->turn < feed->asked;
+        if (!is_first_turn && !can_repeat(feed, &feed->calls[at]))
             continue;
+
         set_progress(feed, &feed->queries[at].feed);
         err = take_call(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]);
@@ -340,11 +356,29 @@ static bool has_changes(struct request *req, const struct feed *feed, uint32_t s
 static bool can_begin_scan(struct feed *feed)
 {
     struct feed_scan *scan = &feed->cursor.scan;
-    for (uint32_t slot = 0;
-         scan->phase != FEED_NO_SCAN && feed->lanes[scan->slot].failures > 0 && slot < feed->cursor.slot_count; slot++)
-        if (feed->lanes[slot].needs_scan && feed->lanes[slot].failures == 0)
+    if (scan->phase == FEED_NO_SCAN)
+        return true;
+    if (feed->lanes[scan->slot].failures == 0)
+        return false;
+
+    for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
+        if (feed->lanes[slot].needs_scan && feed->lanes[slot].failures == 0) {
             *scan = (struct feed_scan){.phase = FEED_NO_SCAN};
-    return scan->phase == FEED_NO_SCAN;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether the next round should read a slot. may_scan: the cursor has room for a scan of that slot. */
+static bool should_read(struct request *req, const struct feed *feed, uint32_t slot, bool may_scan, uint64_t now_ms)
+{
+    const struct lane *lane = &feed->lanes[slot];
+    if (!feed->cursor.slots[slot].is_included || now_ms < lane->rested_ms)
+        return false;
+    if (lane->needs_scan && !may_scan)
+        return false;
+    return now_ms >= lane->due_ms || has_changes(req, feed, slot);
 }
 
 /* Prepares the READs of the next round, and counts them in feed->asked. That stays 0 if no slot needs a read. */
@@ -355,8 +389,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
     for (uint32_t i = 0; i < count && feed->asked < feed->width; i++) {
         uint32_t slot = (first + i) % count;
         struct lane *lane = &feed->lanes[slot];
-        if (!feed->cursor.slots[slot].is_included || now_ms < lane->rested_ms || (lane->needs_scan && !may_scan) ||
-            (now_ms < lane->due_ms && !has_changes(req, feed, slot)))
+        if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
         if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) { /* a READ would only wait */
             lane->rested_ms = now_ms + LEADERLESS_MS;
@@ -364,24 +397,35 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
         }
 
         add_call(req, feed, slot, BATCH_ITEMS, lane->needs_scan);
-        may_scan &= !lane->needs_scan;
+        if (lane->needs_scan)
+            may_scan = false;
         feed->next_slot = (slot + 1) % count;
     }
+}
+
+/* Returns when the next cursor event is due: soon if it has news, and otherwise in time to keep the stream alive. */
+static uint64_t cursor_due_ms(const struct feed *feed)
+{
+    return feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
 }
 
 /* Waits until a slot changes or a timer is due. Slots before their rested_ms are not watched; they are checked at
  * that time. */
 static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
-    uint64_t wake_ms = feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
+    uint64_t wake_ms = cursor_due_ms(feed);
     uint32_t count = 0;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
         const struct lane *lane = &feed->lanes[slot];
         if (!feed->cursor.slots[slot].is_included)
             continue;
-        bool rests = now_ms < lane->rested_ms;
-        wake_ms = MIN(wake_ms, rests ? lane->rested_ms : MAX(lane->due_ms, now_ms + GATHER_MS));
-        if (!rests && !lane->is_behind)
+        if (now_ms < lane->rested_ms) {
+            wake_ms = MIN(wake_ms, lane->rested_ms);
+            continue;
+        }
+
+        wake_ms = MIN(wake_ms, MAX(lane->due_ms, now_ms + GATHER_MS));
+        if (!lane->is_behind)
             feed->interests[count++] = (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
     }
     request_wait_changes(req, feed->interests, count, wake_ms, NULL);
@@ -411,7 +455,7 @@ static enum stream_next feed_more(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     if (feed->shown_ms == 0)
         events_write_retry(req);
-    if (feed->shown_ms == 0 || now_ms >= feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS)) {
+    if (feed->shown_ms == 0 || now_ms >= cursor_due_ms(feed)) {
         write_cursor(req, feed);
         feed->has_moved = false;
         feed->shown_ms = now_ms;
@@ -438,7 +482,9 @@ static enum err take_check(struct request *req, struct feed *feed, const struct 
     struct feed_batch batch = {0};
     enum err err = read_batch(req, call, &req->arena, &batch, why);
     uint64_t now_index = err == OK ? batch.applied_index : node_applied_index(http_node(req->http), call->slot);
-    if (err != OK && (is_cursor_wrong(err) || (feed->begins_now && now_index == 0)))
+    if (is_cursor_wrong(err))
+        return err;
+    if (err != OK && feed->begins_now && now_index == 0) /* this node cannot tell where "now" is in the slot */
         return err;
 
     feed->lanes[call->slot].failures = 0;
@@ -467,7 +513,8 @@ static void check_slots(struct request *req)
         feed->next_slot = 0;
     }
 
-    for (feed->asked = 0; feed->next_slot < feed->cursor.slot_count && feed->asked < ROUND_SLOTS; feed->next_slot++)
+    feed->asked = 0;
+    for (; feed->next_slot < feed->cursor.slot_count && feed->asked < ROUND_SLOTS; feed->next_slot++)
         if (feed->cursor.slots[feed->next_slot].is_included)
             add_call(req, feed, feed->next_slot, 0, false);
 
@@ -484,22 +531,37 @@ static void check_slots(struct request *req)
     }
 }
 
+/* Parses one slot like "3", or a range of slots like "8-15". */
+static bool parse_slot_range(struct bytes text, uint32_t slot_count, uint64_t *ret_first, uint64_t *ret_last)
+{
+    struct bytes first = text, last = text;
+    const uint8_t *dash = memchr(text.data, '-', text.len);
+    if (dash != NULL) {
+        first.len = (size_t)(dash - text.data);
+        last = bytes_of(dash + 1, text.len - first.len - 1);
+    }
+
+    if (!number_parse(first, slot_count - 1, ret_first) || !number_parse(last, slot_count - 1, ret_last))
+        return false;
+    return *ret_first <= *ret_last;
+}
+
 /* Parses a list of slots like "3,8-15", and sets their flags in ret. */
 static enum err read_slots(struct bytes text, uint32_t slot_count, bool *ret, struct why *why)
 {
-    for (size_t start = 0, end; start <= text.len; start = end + 1) {
-        size_t dash = SIZE_MAX;
-        for (end = start; end < text.len && text.data[end] != ','; end++)
-            dash = text.data[end] == '-' ? end : dash;
-        size_t second = dash == SIZE_MAX ? start : dash + 1;
+    size_t start = 0;
+    while (start <= text.len) {
+        size_t end = start;
+        while (end < text.len && text.data[end] != ',')
+            end++;
+
         uint64_t first, last;
-        if (end == start ||
-            !number_parse(bytes_of(text.data + start, MIN(dash, end) - start), slot_count - 1, &first) ||
-            !number_parse(bytes_of(text.data + second, end - second), slot_count - 1, &last) || first > last)
+        if (end == start || !parse_slot_range(bytes_of(text.data + start, end - start), slot_count, &first, &last))
             return why_set(why, ERR_BAD_PARAMETER, "'slots' must list slots from 0 to %u, like 0-15,20",
                            slot_count - 1);
-        while (first <= last)
-            ret[first++] = true;
+        for (uint64_t slot = first; slot <= last; slot++)
+            ret[slot] = true;
+        start = end + 1;
     }
     return OK;
 }
@@ -547,7 +609,8 @@ static enum err read_start(struct request *req, struct feed *feed, struct why *w
 {
     const char *last_id = req->headers.last_event_id;
     struct bytes cursor, from = bytes_of_string("now");
-    bool has_from = query_find(&req->query, "from", &from), has_cursor = query_find(&req->query, "cursor", &cursor);
+    bool has_from = query_find(&req->query, "from", &from);
+    bool has_cursor = query_find(&req->query, "cursor", &cursor);
     bool is_now = bytes_is_equal(from, bytes_of_string("now"));
     if (!is_now && !bytes_is_equal(from, bytes_of_string("start")))
         return why_set(why, ERR_BAD_PARAMETER, "'from' must be 'now' or 'start'");
@@ -573,7 +636,7 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &feed->filter.prefix, why);
-    feed->filter.type = type == UINT64_MAX ? -1 : (int)type;
+    feed->filter.type = type == UINT64_MAX ? CHANNEL_TYPE_ANY : (int)type;
     if (err == OK)
         err = check_access(req, feed, why);
     if (err != OK)

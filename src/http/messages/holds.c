@@ -308,7 +308,8 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
         return err;
 
     struct selection filter = hold_filter(hold);
-    if (is_all == (fields_present(selection_fields(&filter)) != 0))
+    bool has_filter = fields_present(selection_fields(&filter)) != 0;
+    if (is_all == has_filter)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have either \"all\":true, or at least one of 'channel_type', 'channel_id' and "
                        "'channel_prefix'");

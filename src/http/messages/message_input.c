@@ -3,6 +3,7 @@
  * (message_input.h). */
 #include "http/messages/message_input.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -17,9 +18,9 @@
 #include "text/times.h"
 #include "text/words.h"
 
-/* Stores an error in item, and returns it. format takes the name, and may then take the two numbers. */
+/* Stores an error in item, and returns it. format takes the name, and may then take the two numbers (PRIu64). */
 static enum err fault(struct request *req, struct message_input *item, enum err err, const char *format,
-                      const char *name, unsigned long long number, unsigned long long limit)
+                      const char *name, uint64_t number, uint64_t limit)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
     item->err = err;
@@ -47,8 +48,8 @@ static enum err check_name(struct request *req, struct message_input *item, cons
                            size_t max)
 {
     if (text.len > max)
-        return fault(req, item, ERR_BAD_PARAMETER, "'%s' has %llu bytes, but at most %llu are allowed", name, text.len,
-                     max);
+        return fault(req, item, ERR_BAD_PARAMETER, "'%s' has %" PRIu64 " bytes, but at most %" PRIu64 " are allowed",
+                     name, text.len, max);
     if (utf8_has_control(text))
         return wrong_type(req, item, name, "a string without control characters");
     return OK;
@@ -67,6 +68,16 @@ static enum err read_name(struct request *req, struct message_input *item, const
     return check_name(req, item, name, value->string, max);
 }
 
+/* Reads the optional member client_msg_no, which must not be empty. */
+static enum err read_client_msg_no(struct request *req, struct message_input *item, const struct jvalue *object)
+{
+    struct bytes *text = &item->message.client_msg_no;
+    enum err err = read_name(req, item, object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, text);
+    if (err == OK && text->len == 0 && jvalue_find(object, "client_msg_no") != NULL)
+        return wrong_type(req, item, "client_msg_no", "a string of 1 to 128 bytes");
+    return err;
+}
+
 /* The largest message must fit into a command: nothing checks the size of a single send's command at run time, and an
  * oversized command would abort the process. */
 static_assert(HTTP_MESSAGE_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES + MESSAGE_CLIENT_MSG_NO_MAX_BYTES +
@@ -78,8 +89,8 @@ static enum err check_payload_size(struct request *req, struct message_input *it
 {
     uint64_t max = HTTP_TUNED(req->http, max_message_bytes);
     if (item->message.payload.len > max)
-        return fault(req, item, ERR_TOO_LARGE, "'%s' has %llu bytes, but 'http.max_message_bytes' is %llu", "payload",
-                     item->message.payload.len, max);
+        return fault(req, item, ERR_TOO_LARGE, "'%s' has %" PRIu64 " bytes, but 'http.max_message_bytes' is %" PRIu64,
+                     "payload", item->message.payload.len, max);
     return OK;
 }
 
@@ -156,8 +167,8 @@ static enum err read_channel(struct request *req, struct message_input *item, co
 {
     const struct jvalue *type = jvalue_find(object, "channel_type");
     const struct jvalue *id = jvalue_find(object, "channel_id");
-    if (type == NULL || type->kind != JVALUE_NUMBER || !type->is_integer || type->integer < 0 ||
-        type->integer > UINT8_MAX)
+    bool is_integer = type != NULL && type->kind == JVALUE_NUMBER && type->is_integer;
+    if (!is_integer || type->integer < 0 || type->integer > UINT8_MAX)
         return wrong_type(req, item, "channel_type", "a whole number from 0 to 255");
     if (id == NULL || id->kind != JVALUE_STRING)
         return wrong_type(req, item, "channel_id", "a string");
@@ -217,8 +228,10 @@ static enum err read_history(struct request *req, struct message_input *item, co
 
     /* A message stores its expiry as whole seconds after its timestamp. */
     uint64_t ttl_ms = expires_ms - sent_ms;
-    if (message->expire_s != 0 || sent_ms == 0 || expires_ms <= sent_ms || ttl_ms % 1000 != 0 ||
-        ttl_ms / 1000 > UINT32_MAX)
+    bool has_ttl = message->expire_s != 0;
+    bool is_after_send = sent_ms != 0 && expires_ms > sent_ms;
+    bool fits_seconds = ttl_ms % 1000 == 0 && ttl_ms / 1000 <= UINT32_MAX;
+    if (has_ttl || !is_after_send || !fits_seconds)
         return why_set(
             why, ERR_BAD_PARAMETER,
             "'expires_at' must be 1 to 4294967295 whole seconds after 'timestamp', and cannot be used with 'ttl'");
@@ -289,8 +302,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     if (err == OK && (original->seq == 0 || original->end_seq == 0 || hole->count != 2))
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be an object with 'start_seq' and 'end_seq'", name);
     if (err == OK && original->seq > original->end_seq)
-        err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
-                      (unsigned long long)original->seq, (unsigned long long)original->end_seq);
+        err = why_set(why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, original->seq,
+                      original->end_seq);
 
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
@@ -317,8 +330,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 
     const struct route *route = req->route;
     struct why why;
-    enum err err =
-        json_fields_check(req, value, route->message_members != NULL ? route->message_members : route->members, &why);
+    const char *members = route->message_members != NULL ? route->message_members : route->members;
+    enum err err = json_fields_check(req, value, members, &why);
     if (err != OK && jvalue_find(value, "message_id") != NULL)
         why_set(&why, err,
                 "unknown member 'message_id': the server sets it; to store an export, use 'lethectl import'");
@@ -327,7 +340,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 
     err = with_channel ? read_channel(req, item, value) : OK;
     const struct jvalue *hole = jvalue_find(value, "deleted_range");
-    hole = hole != NULL ? hole : jvalue_find(value, "skipped_range");
+    if (hole == NULL)
+        hole = jvalue_find(value, "skipped_range");
     if (err == OK && hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : keep_why(req, item, &why);
 
@@ -336,13 +350,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (err == OK)
         err = read_name(req, item, value, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid);
     if (err == OK)
-        err =
-            read_name(req, item, value, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &item->message.client_msg_no);
-    if (err == OK) {
-        const struct jvalue *no = jvalue_find(value, "client_msg_no");
-        if (no != NULL && no->string.len == 0)
-            err = wrong_type(req, item, "client_msg_no", "a string of 1 to 128 bytes");
-    }
+        err = read_client_msg_no(req, item, value);
 
     if (err == OK)
         err = read_expected(req, item, value);
@@ -384,31 +392,31 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
 void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
                            struct why *ret_why)
 {
-    unsigned long long seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
+    uint64_t seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
         given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
 
     *ret_why = (struct why){.err = OK};
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
-        why_set(ret_why, result->err, "'timestamp' is %llu, but the last message of the channel has %llu", given_ms,
-                bound_ms);
+        why_set(ret_why, result->err, "'timestamp' is %" PRIu64 ", but the last message of the channel has %" PRIu64,
+                given_ms, bound_ms);
     else if (result->err == ERR_TIMESTAMP_IN_FUTURE)
-        why_set(ret_why, result->err, "'timestamp' is %llu, but it is now %llu milliseconds since 1970", given_ms,
-                bound_ms);
+        why_set(ret_why, result->err, "'timestamp' is %" PRIu64 ", but it is now %" PRIu64 " milliseconds since 1970",
+                given_ms, bound_ms);
     else if (result->err == ERR_SEQ_TAKEN)
-        why_set(ret_why, result->err, "the channel has or had another message at seq %llu", seq);
+        why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && item->original.seq == 0)
         why_set(ret_why, result->err,
                 "a forgotten channel had this name, and may have had this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)
-        why_set(ret_why, result->err, "seq %llu cannot be used: a restore skipped it, or a forgotten channel had it",
-                seq);
+        why_set(ret_why, result->err,
+                "seq %" PRIu64 " cannot be used: a restore skipped it, or a forgotten channel had it", seq);
     else if (result->err == ERR_SEQ_MISMATCH && item->original.seq != 0)
-        why_set(ret_why, result->err, "seq %llu is not the next one: the last seq after this batch is %llu",
-                (unsigned long long)item->original.seq, (unsigned long long)result->last_seq);
+        why_set(ret_why, result->err, "seq %" PRIu64 " is not the next one: the last seq after this batch is %" PRIu64,
+                item->original.seq, result->last_seq);
     else if (result->err == ERR_SEQ_MISMATCH)
-        why_set(ret_why, result->err, "'expected_last_seq' does not match: %s is %llu",
-                in_batch ? "the last seq after this batch" : "the last seq", (unsigned long long)result->last_seq);
+        why_set(ret_why, result->err, "'expected_last_seq' does not match: %s is %" PRIu64,
+                in_batch ? "the last seq after this batch" : "the last seq", result->last_seq);
 }
 
 enum { RESULT_MAX_BYTES = 256 }; /* maximum size of a result without its strings */

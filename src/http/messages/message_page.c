@@ -5,6 +5,7 @@
  * Each page has a position (msg/changes.h), which the client can pass to `channels:sync`. The cursor passes it to
  * the next page. The position keeps the log index of the first page, so that `channels:sync` reports any message of
  * an earlier page that was deleted since. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -39,7 +40,7 @@ enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_F
  * the messages within each page are still in ascending order. */
 enum { CURSOR_DESCENDING = 1, CURSOR_NEWEST = 2 };
 
-#define TAG_KEY 0x4c50414745000001ull
+#define TAG_KEY 0x4c50414745000001ull /* seed of the hash in a page's ETag */
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 static enum err read_order(struct request *req, bool *ret_descending, struct why *why)
@@ -88,9 +89,9 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     uint64_t to = has_before ? before - 1 : end_seq;
     if (from > to) {
         /* Exclusive bounds next to each other select nothing. Any other reversed range is an error. */
-        if ((!has_after && !has_before) || from != to + 1)
-            return why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu", (unsigned long long)from,
-                           (unsigned long long)to);
+        bool has_exclusive_bound = has_after || has_before;
+        if (!has_exclusive_bound || from != to + 1)
+            return why_set(why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, from, to);
         state->is_empty_window = true;
     }
 
@@ -159,8 +160,9 @@ static enum err check_forms(const struct query *query, struct why *why)
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         if (!query_has(query, forms[i]))
             continue;
-        /* With a cursor the limit may change. */
-        size_t count = ARRAY_LEN(windows) - (strcmp(forms[i], "cursor") == 0 ? 1 : 0);
+        size_t count = ARRAY_LEN(windows);
+        if (strcmp(forms[i], "cursor") == 0)
+            count--; /* leaves out "limit", which may change from page to page */
         for (size_t j = 0; j < count; j++) {
             enum err err = refuse_both(query, windows[j], forms[i], why);
             if (err != OK)
@@ -250,10 +252,13 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
  * restore. */
 static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
-    for (const struct msg_message *at = messages; count > 0; at++, count--)
-        if (at->body.edits != 0)
-            hash =
-                hash64_of(bytes_of((uint64_t[]){at->seq, at->body.edits, at->body.edited_ms}, 3 * sizeof(hash)), hash);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct msg_message *message = &messages[i];
+        if (message->body.edits == 0)
+            continue;
+        const uint64_t edit[] = {message->seq, message->body.edits, message->body.edited_ms};
+        hash = hash64_of(bytes_of(edit, sizeof(edit)), hash);
+    }
     return hash;
 }
 
@@ -268,13 +273,14 @@ static void set_tag(struct request *req, const struct msg_page *page)
     }
 
     uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), TAG_KEY);
-    if (page->deleted_count > 0)
+    if (page->deleted_count > 0) {
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
-    for (uint32_t i = 0; i < page->messages_count && page->deleted_count > 0; i++)
-        hash = hash * 31 + page->messages[i].seq;
+        for (uint32_t i = 0; i < page->messages_count; i++)
+            hash = hash * 31 + page->messages[i].seq;
+    }
     hash = add_edits(hash, page->messages, page->messages_count);
 
-    snprintf(req->etag, sizeof(req->etag), "W/\"%016llx\"", (unsigned long long)hash);
+    snprintf(req->etag, sizeof(req->etag), "W/\"%016" PRIx64 "\"", hash);
 }
 
 /* Returns the page's position as a string in the request's arena. */
@@ -367,10 +373,10 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
 {
     const struct msg_page_query *query = &state->query;
     bool is_range = state->seqs == NULL && !state->has_client_msg_no;
-    uint64_t ret = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
+    bool moves_up = !query->descending && !query->newest;
 
-    /* In an ascending range, this page covers everything before the next page. */
-    if (is_range && has_next(page) && !query->descending && !query->newest)
+    /* If the pages move up, this one covers everything before the next page. */
+    if (is_range && moves_up && has_next(page))
         return page->next_seq - 1;
 
     /* Without `until`, the range covers all seqs up to its end, also deleted ones. */
@@ -378,9 +384,29 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
         return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
 
     /* Otherwise only the messages of the page tell how far it reaches. */
+    uint64_t ret = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
     for (uint32_t i = 0; i < page->messages_count; i++)
         ret = MAX(ret, page->messages[i].seq);
     return ret;
+}
+
+/* Sets state->position to the position of a client that has this page, and the earlier pages of its cursor. */
+static void set_position(struct request *req, struct page_state *state, const struct msg_page *page)
+{
+    struct msg_position *position = &state->position;
+    uint64_t history = node_history(http_node(req->http));
+    *position = state->earlier;
+    if (position->history == 0)
+        *position = (struct msg_position){history, .index = page->applied_index};
+    else if (position->history == history)
+        /* this page may come from a replica that is behind the one of the previous page */
+        position->index = MIN(position->index, page->applied_index);
+    position->seq = MAX(position->seq, covered_seq(state, page));
+
+    /* The client holds an edited message as of this log index. A replica behind it could return an older version. */
+    for (uint32_t i = 0; i < page->messages_count; i++)
+        if (page->messages[i].body.edits != 0 && position->history == history)
+            position->seen_index = MAX(position->seen_index, page->applied_index);
 }
 
 /* Gets the page from the READ that has ended, and sets state->position. */
@@ -397,16 +423,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
         page->next_seq = 0;
     }
 
-    state->position = state->earlier;
-    if (state->position.history == 0)
-        state->position = (struct msg_position){node_history(http_node(req->http)), .index = page->applied_index};
-    else if (state->position.history == node_history(http_node(req->http)))
-        /* this page may come from a replica that is behind the one of the previous page */
-        state->position.index = MIN(state->position.index, page->applied_index);
-    state->position.seq = MAX(state->position.seq, covered_seq(state, page));
-    for (uint32_t i = 0; i < page->messages_count; i++)
-        if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
-            state->position.seen_index = MAX(state->position.seen_index, page->applied_index);
+    set_position(req, state, page);
     return OK;
 }
 
@@ -415,8 +432,12 @@ static void messages_read(struct request *req);
 /* If a search by client_msg_no has found nothing yet, schedules its next read and returns true. */
 static bool search_on(struct request *req, struct page_state *state, const struct msg_page *page)
 {
-    if (!state->has_client_msg_no || !page->more || page->messages_count > 0 || req->call.answer != NULL ||
-        ++state->searched == HTTP_SEARCH_PIECES)
+    if (!state->has_client_msg_no || !page->more || page->messages_count > 0)
+        return false;
+    if (req->call.answer != NULL) /* another node has answered, so this node's store cannot continue the search */
+        return false;
+    state->searched++;
+    if (state->searched == HTTP_SEARCH_PIECES)
         return false;
 
     /* The READ has already made this node's store current, so the next query needs no new call. */
@@ -470,16 +491,19 @@ void messages_run(struct request *req)
 }
 
 /* ---- a single message ------------------------------------------------------------------------ */
+static void set_number_header(struct request *req, const char *name, uint64_t number)
+{
+    char *text = arena_alloc(&req->arena, DIGITS_SIZE);
+    snprintf(text, DIGITS_SIZE, "%" PRIu64, number);
+    reply_header(req, name, text);
+}
+
 /* Replies with the bare payload. The message's id, timestamp and version go into headers. */
 static void write_raw(struct request *req, const struct msg_message *message)
 {
-    char *numbers = arena_alloc(&req->arena, 72);
-    snprintf(numbers, 24, "%llu", (unsigned long long)message->message_id);
-    snprintf(numbers + 24, 24, "%llu", (unsigned long long)message->timestamp_ms);
-    reply_header(req, "Lethe-Message-Id", numbers);
-    reply_header(req, "Lethe-Timestamp", numbers + 24);
-    snprintf(numbers + 48, 24, "%llu", (unsigned long long)message_version(&message->body));
-    reply_header(req, "Lethe-Message-Version", numbers + 48);
+    set_number_header(req, "Lethe-Message-Id", message->message_id);
+    set_number_header(req, "Lethe-Timestamp", message->timestamp_ms);
+    set_number_header(req, "Lethe-Message-Version", message_version(&message->body));
 
     buf_append_bytes(&req->out, message->body.payload);
     reply_send(req, 200, MEDIA_RAW);
@@ -494,7 +518,7 @@ static void refuse_message(struct request *req, enum err err, const struct why *
         if (delete_index == 0)
             buf_append_string(&req->out, "null");
         else
-            buf_printf(&req->out, "\"%u-%llu\"", req->slot, (unsigned long long)delete_index);
+            buf_printf(&req->out, "\"%u-%" PRIu64 "\"", req->slot, delete_index);
     }
     reply_problem_end(req);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PUT, GET and DELETE .../retention: the retention limits of one channel. They are stored with the channel and
  * replicated through the Raft log. Rules for many channels are in rules.c. */
+#include <inttypes.h>
+
 #include "http/request/json_fields.h"
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
@@ -32,7 +34,7 @@ static void write_age(struct buf *out, const char *name, uint64_t ms)
     while (ms % units[i].ms != 0)
         i++;
     jwrite_key(out, name);
-    buf_printf(out, "\"%llu%s\"", (unsigned long long)(ms / units[i].ms), units[i].name);
+    buf_printf(out, "\"%" PRIu64 "%s\"", ms / units[i].ms, units[i].name);
 }
 
 void retention_limits_write(struct buf *out, const struct retention *limits, bool is_rule)
@@ -140,8 +142,9 @@ static enum err read_age(const struct jvalue *body, const char *name, uint64_t *
     const struct jvalue *value = jvalue_find(body, name);
     if (value == NULL || value->kind == JVALUE_NULL)
         return OK;
-    if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, RETENTION_AGE_MAX_MS, ret_ms) ||
-        *ret_ms == 0)
+    bool is_duration =
+        value->kind == JVALUE_STRING && times_parse_duration(value->string, RETENTION_AGE_MAX_MS, ret_ms);
+    if (!is_duration || *ret_ms == 0)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'%s' must be a duration like \"30d\" or \"12h\"; m is minutes, and d the largest unit", name);
     return OK;

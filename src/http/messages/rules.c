@@ -121,7 +121,8 @@ static enum err check_rule_limit(struct request *req, const struct retention_rul
 {
     uint32_t own = 0;
     for (uint32_t i = 0; i < all->count; i++)
-        own += all->items[i].is_of_limited_token && check_access(req, &all->items[i], NULL) == OK;
+        if (all->items[i].is_of_limited_token && check_access(req, &all->items[i], NULL) == OK)
+            own++;
 
     if (all->count == RULES_MAX)
         return why_set(why, ERR_CONFLICT, "there are %d rules, and no more are allowed: remove one", RULES_MAX);
@@ -141,7 +142,8 @@ static void edit(struct request *req, struct rules *state, uint32_t at, bool rep
     for (uint32_t i = 0; i <= all->count; i++) {
         if (i == at && !state->removes)
             items[count++] = state->rule;
-        if (i < all->count && (i != at || !replaces))
+        bool is_dropped = i == at && replaces;
+        if (i < all->count && !is_dropped)
             items[count++] = all->items[i];
     }
 
@@ -157,6 +159,8 @@ static void change(struct request *req)
     bool exists;
     const struct retention_rules *all = &state->update.all;
     uint32_t at = find(all, req->name, &exists);
+
+    /* A caller sees only the rules whose channels its token covers. For a DELETE, any other rule does not exist. */
     bool is_own = exists && check_access(req, &all->items[at], NULL) == OK;
     if (state->removes)
         state->rule = is_own ? all->items[at] : (struct retention_rule){0};
@@ -208,7 +212,8 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     if (err == OK)
         err = retention_check_rule(rule, why);
 
-    if (err == OK && is_all == (type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0))
+    bool has_filter = type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0;
+    if (err == OK && is_all == has_filter)
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the body must have either \"all\":true, or at least one of 'channel_type' and 'channel_prefix'");
     return err == OK ? check_access(req, rule, why) : err;
@@ -229,7 +234,9 @@ static void begin_change(struct request *req, enum err err, const struct why *wh
 void rule_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    begin_change(req, read_body(req, new_state(req), &why), &why);
+    struct rules *state = new_state(req);
+    enum err err = read_body(req, state, &why);
+    begin_change(req, err, &why);
 }
 
 void rule_delete_run(struct request *req)

@@ -46,6 +46,22 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
+static void count_channel(struct request *req, struct count_state *state, const struct msg_selected_channel *found)
+{
+    if (found->is_held) {
+        state->held_messages += found->count;
+        if (state->dry_run) /* the other counts say what the job would delete */
+            return;
+    }
+
+    struct channel channel = found->channel;
+    bool is_new = selection_walk_enter(&state->walk, channel);
+    if (is_new && state->walk.channels <= EXAMPLES_MAX)
+        state->examples[state->walk.channels - 1] = (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
+    state->walk.messages += found->count;
+    state->bytes += found->bytes;
+}
+
 /* Adds the next answer of slot scan->at to the counts. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
@@ -56,21 +72,11 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK) {
         const struct msg_selected *found = &answer.selected;
-        for (uint32_t i = 0; i < found->channels_count; i++) {
-            struct channel channel = found->channels[i].channel;
-            if (found->channels[i].is_held)
-                state->held_messages += found->channels[i].count;
-            if (found->channels[i].is_held && state->dry_run) /* the other counts say what the job would delete */
-                continue;
-            if (selection_walk_enter(&state->walk, channel) && state->walk.channels <= EXAMPLES_MAX)
-                state->examples[state->walk.channels - 1] =
-                    (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
-            state->walk.messages += found->channels[i].count;
-            state->bytes += found->channels[i].bytes;
-        }
-
+        for (uint32_t i = 0; i < found->channels_count; i++)
+            count_channel(req, state, &found->channels[i]);
         state->held_empty_channels += found->held_empty_channels;
         state->is_blocked |= found->is_blocked;
+
         scan->more = found->more;
         selection_walk_pass(&state->walk, found);
     }
@@ -197,9 +203,13 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
         err = json_fields_bool(body, "block", &ret->blocks, why);
     if (err == OK)
         err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
+    if (err != OK)
+        return err;
 
-    const struct jvalue *salt = err == OK ? jvalue_find(body, "salt") : NULL;
-    return salt == NULL ? err : take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
+    const struct jvalue *salt = jvalue_find(body, "salt");
+    if (salt == NULL)
+        return OK;
+    return take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
 
 /* Replies with the job's id and salt. No node stores the salt, so the client must keep it. */
@@ -274,8 +284,8 @@ static void begin(struct request *req)
 static enum err visit_in_time(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct deletion *deletion = (struct deletion *)scan;
-    deletion->is_counted =
-        clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK && visit(req, scan, why) == OK;
+    bool can_count = clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK;
+    deletion->is_counted = can_count && visit(req, scan, why) == OK;
     if (!deletion->is_counted) {
         scan->left = 0; /* ends the scan */
         scan->more = true;

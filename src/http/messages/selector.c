@@ -29,7 +29,9 @@ static enum err read_users(struct request *req, const struct jvalue *one, const 
                            struct selection *ret, struct why *why)
 {
     bool is_list = list != NULL;
-    if (is_list ? one != NULL || list->kind != JVALUE_ARRAY : one->kind != JVALUE_STRING)
+    bool is_valid_list = is_list && one == NULL && list->kind == JVALUE_ARRAY;
+    bool is_valid_name = !is_list && one->kind == JVALUE_STRING;
+    if (!is_valid_list && !is_valid_name)
         return why_set(why, ERR_BAD_PARAMETER, "give either 'from_uid', a string, or 'from_uids', a list of strings");
 
     uint32_t count = is_list ? list->count : 1;
@@ -69,8 +71,10 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err != OK)
         return err;
 
-    const struct jvalue *body = *ret_body, *user = jvalue_find(body, "from_uid"),
-                        *users = jvalue_find(body, "from_uids"), *before = jvalue_find(body, "before");
+    const struct jvalue *body = *ret_body;
+    const struct jvalue *user = jvalue_find(body, "from_uid");
+    const struct jvalue *users = jvalue_find(body, "from_uids");
+    const struct jvalue *before = jvalue_find(body, "before");
     err = json_fields_channel_type(body, &ret->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_id", &ret->channel_id, why);

@@ -138,12 +138,17 @@ static void add_group(struct request *req, struct sync *sync, uint32_t slot, uin
 static void make_groups(struct request *req, struct sync *sync, const struct msg_reader *readers)
 {
     uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
-    uint16_t counts[SLOTS_MAX] = {0}, places[SLOTS_MAX];
+    uint16_t counts[SLOTS_MAX] = {0}, group_of_slot[SLOTS_MAX];
 
     /* Count the channels of each slot first, so that the arrays get their exact sizes. */
-    for (uint32_t i = 0; i < sync->entries_count; i++)
-        if (sync->entries[i].why == NULL)
-            groups_count += counts[channel_slot(sync->entries[i].channel, slot_count)]++ == 0;
+    for (uint32_t i = 0; i < sync->entries_count; i++) {
+        if (sync->entries[i].why != NULL)
+            continue;
+        uint32_t slot = channel_slot(sync->entries[i].channel, slot_count);
+        if (counts[slot] == 0)
+            groups_count++;
+        counts[slot]++;
+    }
     sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
     sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
 
@@ -154,11 +159,11 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
         if (entry->why != NULL)
             continue;
         if (counts[slot] != 0) {
-            places[slot] = (uint16_t)sync->groups_count;
+            group_of_slot[slot] = (uint16_t)sync->groups_count;
             add_group(req, sync, slot, counts[slot]);
             counts[slot] = 0;
         }
-        struct synced_slot *group = &sync->groups[places[slot]];
+        struct synced_slot *group = &sync->groups[group_of_slot[slot]];
         uint32_t at = group->query.changes.readers_count++;
         ((struct msg_reader *)group->query.changes.readers)[at] = readers[i];
         group->entries[at] = entry;
@@ -174,10 +179,13 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
     if (err != OK)
         return err;
 
-    const struct jvalue *list = body->kind == JVALUE_OBJECT ? jvalue_find(body, "channels") : NULL;
-    err = body->kind == JVALUE_OBJECT ? json_fields_check(req, body, req->route->members, why) : OK;
-    if (err != OK)
-        return err;
+    const struct jvalue *list = NULL;
+    if (body->kind == JVALUE_OBJECT) {
+        list = jvalue_find(body, "channels");
+        err = json_fields_check(req, body, req->route->members, why);
+        if (err != OK)
+            return err;
+    }
     if (list == NULL || list->kind != JVALUE_ARRAY)
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'channels'");
     if (list->count > MSG_READERS_MAX)
@@ -244,8 +252,12 @@ static void unpack(struct request *req, struct sync *sync)
     make_groups(req, sync, readers);
 
     /* The interests are in the order of the groups, one for each channel, and have their group's applied index. */
-    for (uint32_t i = 0, at = 0; i < sync->groups_count; at += sync->groups[i++].query.changes.readers_count)
-        sync->groups[i].applied_index = sync->interests[at].index;
+    uint32_t first_interest = 0;
+    for (uint32_t i = 0; i < sync->groups_count; i++) {
+        struct synced_slot *group = &sync->groups[i];
+        group->applied_index = sync->interests[first_interest].index;
+        first_interest += group->query.changes.readers_count;
+    }
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */
@@ -374,7 +386,8 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     }
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
-    sync->remote_bytes += call != NULL && call->answer != NULL ? call->answer->len : 0;
+    if (call != NULL && call->answer != NULL)
+        sync->remote_bytes += call->answer->len;
     enum err err = call != NULL ? node_answer(node, call, 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
@@ -409,7 +422,8 @@ static void sync_read(struct request *req);
 static bool start_calls(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
-    req->timed_from_ms = is_first ? req->timed_from_ms : clock_mono_ms();
+    if (!is_first) /* the wait may have been longer than the request timeout */
+        req->timed_from_ms = clock_mono_ms();
 
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
@@ -460,6 +474,14 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     request_wait_changes(req, sync->interests, count, sync->wait_end_ms, sync_wake);
 }
 
+/* Returns whether the request must reply now, even without changes. */
+static bool is_wait_over(struct request *req, const struct sync *sync)
+{
+    if (clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http))
+        return true;
+    return sync->remote_bytes >= MSG_PAGE_MAX_BYTES;
+}
+
 /* Makes one pass over all groups. Then it replies, starts the READ calls that groups need, or waits. */
 static void sync_read(struct request *req)
 {
@@ -469,8 +491,8 @@ static void sync_read(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    if (has_changes(req, sync) || clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http) ||
-        sync->remote_bytes >= MSG_PAGE_MAX_BYTES)
+    bool is_changed = has_changes(req, sync); /* may shorten the wait, so it comes first */
+    if (is_changed || is_wait_over(req, sync))
         write_reply(req, sync);
     else if (!start_calls(req, sync, false))
         wait_for_changes(req, sync);

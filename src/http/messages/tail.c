@@ -7,6 +7,8 @@
  *
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
  * index. If this node cannot read its own store, another node runs the reads (stream_query.h). */
+#include <inttypes.h>
+
 #include "http/messages/delete_reply.h"
 #include "http/messages/events.h"
 #include "http/messages/handlers.h"
@@ -57,7 +59,7 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
 {
     before.index = record->log_index;
     struct buf *out = begin_event(req, "delete", before);
-    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
+    buf_printf(out, "{\"delete_id\":\"%u-%" PRIu64 "\"", record->slot, record->log_index);
     delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
@@ -73,13 +75,15 @@ static void send_change(struct request *req, struct tail_stream *tail, const str
     struct msg_position during = msg_change_during(change, tail->reader.position);
     for (uint32_t i = 0; i < change->edited_count; i++) {
         bool is_last = i + 1 == change->edited_count && change->deleted_count + change->records_count == 0;
-        payload_write_message(begin_event(req, "edit", is_last ? msg_change_after(change, change->start.seq) : during),
-                              &change->edited[i]);
+        struct msg_position after = is_last ? msg_change_after(change, change->start.seq) : during;
+        payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
         event_end(req);
     }
 
-    for (uint32_t i = 0; i < change->deleted_count; i++)
-        send_range(req, change->deleted[i], i + 1 < change->deleted_count ? during : change->start);
+    for (uint32_t i = 0; i < change->deleted_count; i++) {
+        bool is_last = i + 1 == change->deleted_count;
+        send_range(req, change->deleted[i], is_last ? change->start : during);
+    }
     for (uint32_t i = 0; i < change->records_count; i++)
         send_record(req, &change->records[i], change->start);
 
@@ -148,8 +152,10 @@ static enum stream_next tail_more(struct request *req)
     }
 
     req->is_long = changes->items[0].more;
-    if (req->out.len > 0 || req->is_long)
-        return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
+    if (req->out.len > 0)
+        return STREAM_WROTE;
+    if (changes->items[0].more)
+        return STREAM_AGAIN;
     request_wait_applied(req, changes->applied_index, tail->head_ms, NULL);
     return STREAM_WAITS;
 }
@@ -165,8 +171,9 @@ static enum err take_position(struct request *req, struct tail_stream *tail, con
     tail->reader.position = (struct msg_position){.history = node_history(http_node(req->http)),
                                                   .index = answer->applied_index,
                                                   .seq = tail->has_after ? tail->after_seq : answer->channel.last_seq};
-    return tail->reader.position.history != 0 ? OK
-                                              : why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+    if (tail->reader.position.history == 0)
+        return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+    return OK;
 }
 
 static void tail_begin(struct request *req)
