@@ -19,8 +19,9 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
 {
     int status = reply_status_of(err);
     enum err_kind kind = err_kind(err);
-    bool is_kept = status == 401 || status == 403 || status == 405 || status == 406;
-    if ((kind == ERR_KIND_INPUT || kind == ERR_KIND_STATE) && !is_kept)
+    bool is_client_error = kind == ERR_KIND_INPUT || kind == ERR_KIND_STATE;
+    bool keeps_status = status == 401 || status == 403 || status == 405 || status == 406;
+    if (is_client_error && !keeps_status)
         status = 400;
 
     jwrite_member_text(out, "msg", reply_detail(err, why));
@@ -62,7 +63,9 @@ static bool goes_first(struct bytes a, struct bytes b)
 
     size_t len = MIN(a.len, b.len);
     int order = len == 0 ? 0 : memcmp(a.data, b.data, len);
-    return order != 0 ? order > 0 : a.len >= b.len;
+    if (order != 0)
+        return order > 0;
+    return a.len >= b.len;
 }
 
 struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The WuKongIM-compatible routes that send, read and delete messages. Intended differences from WuKongIM: a send is
  * answered after its commit, `more` is set only if there are more messages, and every read is linearizable. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "http/request/access.h"
@@ -53,12 +54,14 @@ static enum err refuse_audience(const char *name, struct why *why)
 static enum err check_audience(const struct jvalue *object, const struct message_body *message, struct why *why)
 {
     const struct jvalue *list = jvalue_find(object, "subscribers");
-    bool has_list = list != NULL && list->kind != JVALUE_NULL && (list->kind != JVALUE_ARRAY || list->count > 0);
+    bool is_absent = list == NULL || list->kind == JVALUE_NULL;
+    bool is_empty = !is_absent && list->kind == JVALUE_ARRAY && list->count == 0;
+
     if (message->header[0] != 0)
         return refuse_audience("no_persist", why);
     if (message->header[2] != 0)
         return refuse_audience("sync_once", why);
-    if (has_list)
+    if (!is_absent && !is_empty)
         return refuse_audience("subscribers", why);
     return OK;
 }
@@ -72,8 +75,8 @@ static enum err read_payload(struct request *req, const struct jvalue *object, s
         !base64_decode(payload->string, &req->arena, &message->payload))
         return why_set(why, ERR_BAD_PARAMETER, "'payload' must be valid base64");
     if (message->payload.len > max)
-        return why_set(why, ERR_TOO_LARGE, "'payload' has %zu bytes, but 'http.max_message_bytes' is %llu",
-                       message->payload.len, (unsigned long long)max);
+        return why_set(why, ERR_TOO_LARGE, "'payload' has %zu bytes, but 'http.max_message_bytes' is %" PRIu64,
+                       message->payload.len, max);
     return OK;
 }
 
@@ -372,16 +375,17 @@ static enum err read_bound(const struct jvalue *object, const char *name, const 
     enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
     if (err == OK)
         err = json_fields_number(object, other, 0, HTTP_MAX_INTEGER, &second, NULL, why);
+    if (err != OK)
+        return err;
 
-    if (err == OK && jvalue_find(object, name) == NULL)
+    if (jvalue_find(object, name) == NULL)
         *ret = second;
-    else if (err == OK && jvalue_find(object, other) != NULL && second != *ret)
-        err = why_set(why, ERR_BAD_PARAMETER, "'%s' is %llu, but '%s' is %llu", name, (unsigned long long)*ret, other,
-                      (unsigned long long)second);
+    else if (jvalue_find(object, other) != NULL && second != *ret)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' is %" PRIu64 ", but '%s' is %" PRIu64, name, *ret, other, second);
 
-    if (err == OK && *ret == 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number above 0", name);
-    return err;
+    if (*ret == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number above 0", name);
+    return OK;
 }
 
 void wukong_delete_range_run(struct request *req)
@@ -400,9 +404,9 @@ void wukong_delete_range_run(struct request *req)
     if (err == OK)
         err = read_bound(object, "end_msg_seq", "end_message_seq", &state->range.end, &why);
     if (err == OK && state->range.start > state->range.end)
-        err =
-            why_set(&why, ERR_BAD_RANGE, "'start_msg_seq' is %llu, but must not be above 'end_msg_seq', which is %llu",
-                    (unsigned long long)state->range.start, (unsigned long long)state->range.end);
+        err = why_set(&why, ERR_BAD_RANGE,
+                      "'start_msg_seq' is %" PRIu64 ", but must not be above 'end_msg_seq', which is %" PRIu64,
+                      state->range.start, state->range.end);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
