@@ -32,15 +32,19 @@ enum err access_reload(struct access *access, struct why *why)
     struct tokens *fresh = NULL;
     if (access->path == NULL)
         return OK;
+
+    /* Load the file before taking the lock, which every request needs for its token. */
     enum err err = tokens_load(access->path, &fresh, why);
     if (err != OK)
         return err;
     uint32_t count = tokens_count(fresh);
+
     mutex_lock(&access->lock);
     struct tokens *before = access->tokens;
     access->tokens = fresh;
     atomic_fetch_add(&access->version, 1);
     mutex_unlock(&access->lock);
+
     tokens_free(before);
     log_info("http", "reloaded the tokens", "count=%u", count);
     return OK;
@@ -61,6 +65,8 @@ static void keep_caller(struct request *req, const struct token *token)
     req->caller.grants_count = token->grants_count;
 }
 
+/* Looks up a token, and sets req->caller if it is known. Also notes the version of the token set, so that
+ * access_is_outdated notices a reload. */
 static bool find_caller(struct request *req, struct bytes token)
 {
     struct access *access = req->http->access;
@@ -68,6 +74,7 @@ static bool find_caller(struct request *req, struct bytes token)
     if (token.len < TOKEN_MIN_BYTES || token.len > TOKEN_MAX_BYTES)
         return false;
     token_hash(token, hash);
+
     mutex_lock(&access->lock);
     exchange_of(req)->tokens_version = atomic_load(&access->version);
     const struct token *found = tokens_find(access->tokens, hash);
@@ -83,12 +90,15 @@ unsigned access_token_roles(struct request *req)
     bool is_known = req->caller.name != NULL;
     if (!is_known && header != NULL && !req->headers.has_two_authorizations)
         is_known = find_caller(req, token_of_header(header));
+
     unsigned roles = 0;
     for (uint32_t i = 0; is_known && i < req->caller.grants_count; i++)
         roles |= req->caller.grants[i].role;
     return roles;
 }
 
+/* Returns ERR_UNAUTHORIZED with the reason, and notes what the reply's WWW-Authenticate header must say. `access`
+ * has the required roles; header is the Authorization header, or NULL. */
 static enum err no_token(struct request *req, unsigned access, const char *header, struct why *why)
 {
     const char *roles = token_role_names(access & ROLES_ALL, &req->arena);
@@ -96,6 +106,7 @@ static enum err no_token(struct request *req, unsigned access, const char *heade
     if (header == NULL)
         return why_set(why, ERR_UNAUTHORIZED,
                        "this route needs a token with the role %s; send 'Authorization: Bearer TOKEN'", roles);
+
     exchange_of(req)->has_bad_token = true;
     if (req->headers.has_two_authorizations)
         return why_set(why, ERR_UNAUTHORIZED, "'Authorization' must not be repeated");
@@ -111,8 +122,8 @@ static bool names_channel(const struct route *route)
     return strstr(route->path, "{channel_id}") != NULL;
 }
 
-/* Whether this grant allows the route, as far as that can be decided before the channel is known.
- */
+/* Returns whether this grant allows the route, as far as that can be decided before the channel is known. A grant
+ * that is limited to some channels is enough if the channel is checked later, or if no channel matters. */
 static bool fits_route(const struct route *route, unsigned access, const struct token_grant *grant)
 {
     if ((grant->role & access) == 0)
@@ -127,21 +138,25 @@ static bool is_on_wrong_listener(const struct request *req, unsigned access)
            (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
 }
 
+/* Identifies the caller, and checks it against `access`: roles, of which one is enough, and ACCESS_ flags. */
 static enum err check(struct request *req, unsigned access, struct why *why)
 {
     if (is_on_wrong_listener(req, access))
         return why_set(why, ERR_FORBIDDEN, "this route is served only at 'http.admin_listen'");
+
     const char *header = req->headers.authorization;
     if (req->http->access->path == NULL || (access & ACCESS_OPEN) != 0)
         return OK;
     if (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header)))
         return no_token(req, access, header, why);
+
     bool has_role = false;
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
         if (fits_route(req->route, access, &req->caller.grants[i]))
             return OK;
         has_role = has_role || (req->caller.grants[i].role & access) != 0;
     }
+
     if (has_role)
         return why_set(why, ERR_FORBIDDEN,
                        "the token '%s' is limited to some channels, but this route concerns all channels",
@@ -160,7 +175,8 @@ enum err access_check_role(struct request *req, unsigned role, struct why *why)
     return check(req, role, why);
 }
 
-/* Returns a grant with one of the roles for all channels whose ids begin with prefix, or NULL. type -1: of all types. */
+/* Returns a grant of the caller that gives one of the roles for all channels of this type whose ids begin with
+ * prefix, or NULL. A type of -1 stands for all types. */
 static const struct token_grant *find_grant(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
@@ -173,7 +189,7 @@ static const struct token_grant *find_grant(const struct request *req, unsigned 
     return NULL;
 }
 
-/* Whether the caller has such a grant, or needs none. */
+/* Returns whether find_grant finds a grant, or none is needed because the node has no tokens file. */
 static bool covers(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     return find_grant(req, roles, type, prefix) != NULL || req->http->access->path == NULL;
@@ -248,6 +264,7 @@ enum err access_check_again(struct request *req, struct why *why)
 {
     if (!access_is_outdated(req))
         return OK;
+
     enum err err = access_check(req, why);
     return err == OK && req->channel.id.len > 0 ? access_check_channel(req, req->channel, why) : err;
 }
@@ -259,8 +276,11 @@ enum err access_check_again(struct request *req, struct why *why)
 static bool is_audited(const struct request *req)
 {
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;
+
+    /* Only routes that need `delete` or `admin`, and accept no other role, are audited. */
     if (roles == 0 || (roles & ~(unsigned)(ROLE_DELETE | ROLE_ADMIN)) != 0)
         return false;
+
     bool is_denied = req->status == 401 || req->status == 403;
     return is_denied || strcmp(req->route->method, "GET") != 0 || HTTP_TUNED(req->http, audit_reads);
 }
@@ -273,6 +293,7 @@ static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SI
         return "-";
     if (strstr(req->route->path, "{from_uid}") != NULL)
         return req->route->path;
+
     const uint8_t *query = req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
     size_t len = query == NULL ? req->target.len : (size_t)(query - req->target.data);
     if (len >= LOG_QUOTE_SIZE)
@@ -283,6 +304,7 @@ static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SI
     return ret_text;
 }
 
+/* Logs a warning, at most once a second, if the request was refused with 401 or 403. */
 static void log_refusal(const struct request *req, const char *remote)
 {
     if (req->status == 401 || req->status == 403)
@@ -298,6 +320,7 @@ void access_audit(const struct request *req, const char *remote)
     log_refusal(req, remote);
     if (!is_audited(req))
         return;
+
     /* status 0: the client disconnected before the reply, so the result is unknown */
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
     log_info("audit", "delete or admin request",
@@ -315,8 +338,11 @@ void access_audit(const struct request *req, const char *remote)
 static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
 {
     uint64_t second = now_us / 1000000, before = atomic_load(&access->line_second);
+
+    /* Only the first thread that sees a new second restarts the count. */
     if (before != second && atomic_compare_exchange_strong(&access->line_second, &before, second))
         atomic_store(&access->lines, 0);
+
     bool may = atomic_fetch_add(&access->lines, 1) < HTTP_ACCESS_LINES_MAX;
     if (may)
         *ret_left_out = atomic_exchange(&access->lines_left_out, 0);
@@ -332,6 +358,7 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access") ||
         !may_write_line(req->http->access, now_us, &left_out))
         return;
+
     const char *method = "-";
     if (req->route != NULL)
         method = exchange_of(req)->is_head ? "HEAD" : req->route->method;

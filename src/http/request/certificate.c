@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements certificate.h. Every node is asked to sign, and those that can are enough if they are a majority of each
- * slot's voters. */
+/* Collects the signatures for a certificate of erasure (certificate.h). Every node is asked to sign. Some may fail,
+ * as long as the signers are a majority of each slot's voters. */
 #include "http/request/certificate.h"
 
 #include <stdlib.h>
@@ -15,6 +15,7 @@ enum {
     PATIENCE_MS = 4000 /* for followers that have not applied the record of the purge yet */
 };
 
+/* The state of a request that collects signatures (req->state). */
 struct issuing {
     const struct msg_delete_record *record;
     const struct confirmations *confirmations;
@@ -23,22 +24,28 @@ struct issuing {
     uint64_t until_ms;       /* monotonic time of the last attempt */
 };
 
-/* Decodes the answer of a node. Returns false if the node has signed nothing, or something else than this node expects:
- * it may not know yet that a node was removed, or that the channel was forgotten. */
+/* Decodes the signed statement in a node's answer. Returns false if the node has signed nothing, or not what this
+ * node expects: it may not know yet that a node was removed, or that the channel was forgotten. */
 static bool take_part(struct request *req, const struct node_call *call, struct arena *arena,
                       struct certificate_part *ret)
 {
     const struct issuing *issuing = req->state;
     if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
         return false;
+
+    /* Fill in this node's own record and list of removed nodes. The signature then matches only if the signer has
+     * the same ones. */
     struct certificate_statement *statement = &ret->statement;
     statement->record = issuing->record;
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
+
+    /* A statement is about either a job or a single delete. */
     bool has_subject = (statement->job == NULL) != (issuing->record == NULL);
     return statement->slots_count > 0 && has_subject && certificate_is_signed(ret);
 }
 
+/* Orders the parts by node id, for qsort. */
 static int compare_parts(const void *a, const void *b)
 {
     const struct certificate_part *one = a, *two = b;
@@ -52,6 +59,8 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
     struct node *node = http_node(req->http);
     struct certificate_part *parts = arena_zero(arena, req->calls_count * sizeof(*parts));
     struct certificate certificate = {.parts = parts, .issuer = node_self(node)};
+
+    /* Keep only the valid statements. The next one overwrites a statement that is not valid. */
     for (uint32_t i = 0; i < req->calls_count; i++) {
         certificate.parts_count += take_part(req, &req->calls[i], arena, &parts[certificate.parts_count]);
         node_call_free_result(&req->calls[i]);
@@ -59,20 +68,26 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
     if (certificate.parts_count == 0)
         return why_set(why, ERR_BAD_FORMAT, "no node has signed");
     qsort(parts, certificate.parts_count, sizeof(*parts), compare_parts);
+
     /* This counts all consumers, including those that the caller's token may not see. */
     for (uint32_t i = 0; i < issuing->confirmations->count; i++)
         certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
     certificate.are_consumers_unknown = !issuing->confirmations->is_known;
+
     buf_clear(&req->out);
     enum err err = certificate_write(&certificate, node_key(node), &req->out, why);
     if (err != OK)
         return err;
+
+    /* The verification also checks that enough nodes have signed. */
     return certificate_verify(buf_bytes(&req->out), arena, &(struct certificate){0}, why);
 }
 
 static void ask_nodes(struct request *req);
 
+/* Runs when all nodes have answered or timed out. Replies with the certificate, or asks all nodes again until
+ * PATIENCE_MS have passed. */
 static void answered(struct request *req)
 {
     const struct issuing *issuing = req->state;
@@ -81,6 +96,7 @@ static void answered(struct request *req)
     arena_init(&arena);
     enum err err = assemble(req, &arena, &fault);
     arena_done(&arena);
+
     uint64_t now_ms = clock_mono_ms();
     if (err == OK) {
         reply_send(req, 200, MEDIA_JSON);
@@ -92,10 +108,12 @@ static void answered(struct request *req)
     }
 }
 
+/* Asks every node for its signed statement. */
 static void ask_nodes(struct request *req)
 {
     struct issuing *issuing = req->state;
     req->timed_from_ms = clock_mono_ms();
+
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
         request_prepare_call(req, call, NODE_CALL_JOB, 0);
@@ -114,6 +132,7 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
     issuing->confirmations = confirmations;
     issuing->until_ms = clock_mono_ms() + PATIENCE_MS;
     node_get_cluster(http_node(req->http), &issuing->cluster);
+
     issuing->calls = arena_alloc(&req->arena, issuing->cluster.peers_count * sizeof(*issuing->calls));
     ask_nodes(req);
 }

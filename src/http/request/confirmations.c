@@ -19,12 +19,16 @@ void confirmations_ask(struct request *req, request_handler *next)
     request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
     req->call.read.queries = &query;
     req->call.read.queries_count = 1;
+
     /* A request can wait longer than its timeout, so each call gets its own deadline. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+
     req->is_long = true; /* otherwise the event loop would read the answer ahead, into the request's arena */
     request_wait_calls(req, &req->call, 1, next);
 }
 
+/* Returns whether the consumer has confirmed the deletes in all their slots. `cluster` is the cluster's current
+ * history (node_history); a cursor is valid in only one. */
 static bool has_confirmed(const struct consumer *consumer, uint64_t cluster, const struct confirmable *deletes)
 {
     for (uint32_t i = 0; i < deletes->slots_count; i++)
@@ -33,16 +37,19 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t cluster, con
     return !deletes->is_incomplete;
 }
 
+/* Fills ret with the consumers that the deletes concern, and with whether each has confirmed them. */
 static void compare(struct request *req, const struct consumers *consumers, const struct confirmable *deletes,
                     struct confirmations *ret)
 {
     ret->is_known = true;
     ret->is_confirmed = !deletes->is_incomplete;
+
     for (uint32_t i = 0; i < consumers->count; i++) {
         const struct consumer *consumer = &consumers->items[i].stated;
         struct selection filter = consumer_filter(consumer);
         if (!consumer_is_concerned(filter, consumer_id(&consumers->items[i]), &deletes->selection))
             continue;
+
         struct confirmation *item = &ret->items[ret->count++];
         memcpy(item->name, consumer->name.data, consumer->name.len);
         item->is_confirmed = has_confirmed(consumer, node_history(http_node(req->http)), deletes);
@@ -65,7 +72,8 @@ static enum err take_consumers(struct request *req, struct arena *arena, struct 
     return err;
 }
 
-/* The answer has a cursor for each consumer and slot, and a request that waits reads it many times. */
+/* Frees the decoded consumers and the call's answer before the request ends. The answer is large, with a cursor for
+ * each consumer and slot, and a request that waits reads it many times. */
 static void free_consumers(struct request *req, struct arena *arena)
 {
     arena_done(arena);
@@ -127,6 +135,7 @@ enum err confirmations_read_wait(const struct request *req, bool needs_state, ui
     struct bytes text;
     bool has_state = query_has(&req->query, "wait_for");
     uint64_t wait_ms = has_state ? DEFAULT_WAIT_MS : 0;
+
     if (query_find(&req->query, "wait", &text)) {
         if (needs_state && !has_state)
             return why_set(why, ERR_BAD_PARAMETER, "'wait' needs a state to wait for, like 'wait_for=purged&wait=30s'");
@@ -134,6 +143,7 @@ enum err confirmations_read_wait(const struct request *req, bool needs_state, ui
             return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 30s, at most %ds",
                            HTTP_MAX_WAIT_MS / 1000);
     }
+
     *ret_until_ms = clock_mono_ms() + wait_ms;
     return OK;
 }

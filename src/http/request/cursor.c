@@ -35,6 +35,7 @@ void cursor_append(struct buf *buf, const struct cursor *cursor)
     for (int i = 0; i < CURSOR_NUMBERS; i++)
         buf_put_varint(&raw, cursor->numbers[i]);
     buf_put_block(&raw, cursor->name);
+
     buf_put_le32(&raw, crc32c(buf_bytes(&raw)));
     base64url_append(buf, buf_bytes(&raw));
     buf_done(&raw);
@@ -45,21 +46,26 @@ enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, st
     struct bytes raw;
     if (!base64url_decode(text, arena, &raw) || raw.len < 5)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a 'next_cursor' of this server");
+
     struct reader tail = reader_of(bytes_of(raw.data + raw.len - 4, 4));
     raw.len -= 4;
     if (reader_le32(&tail) != crc32c(raw))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+
     struct reader reader = reader_of(raw);
     if (reader_u8(&reader) != CURSOR_VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made by another version; start the list again");
+
     struct cursor cursor = {.scope = reader_le64(&reader)};
     for (int i = 0; i < CURSOR_NUMBERS; i++)
         cursor.numbers[i] = reader_varint(&reader);
     cursor.name = reader_block(&reader);
+
     if (!reader_is_done(&reader))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     if (cursor.scope != scope)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
+
     *ret = cursor;
     return OK;
 }

@@ -19,6 +19,7 @@ struct cursor {
     struct bytes name;                /* defined by the list */
 };
 
+/* Returns the scope of a list: a hash of its name, its channel (which may be empty) and any other fixed parameters. */
 uint64_t cursor_scope(const char *list, struct channel channel, struct bytes more);
 /* The scope of a list of the selected users and channels. It omits before_ms: a time such as "-30d" has another value
  * in each request. */

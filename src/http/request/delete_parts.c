@@ -17,6 +17,7 @@ enum { PAUSES = 4, PAUSE_MOST_MS = 50 };
 
 static void send(struct request *req);
 
+/* Removes the seqs up to through_seq from the ranges that are left to delete. */
 static void forget_ranges(struct delete_parts *parts, uint64_t through_seq)
 {
     while (parts->left_count > 0 && parts->left->end <= through_seq) {
@@ -27,6 +28,7 @@ static void forget_ranges(struct delete_parts *parts, uint64_t through_seq)
         parts->left->start = through_seq + 1;
 }
 
+/* Appends log_index to parts->log_indexes. Memory in an arena cannot grow, so the array is copied. */
 static void add_log_index(struct request *req, struct delete_parts *parts, uint64_t log_index)
 {
     uint64_t *indexes = arena_alloc(&req->arena, (parts->count + 1) * sizeof(*indexes));
@@ -36,30 +38,39 @@ static void add_log_index(struct request *req, struct delete_parts *parts, uint6
     parts->log_indexes = indexes;
 }
 
+/* Runs when a command has ended. Sends the next one after a pause, or passes the result to parts->next. */
 static void part_done(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
+
+    /* The record of each part refers to that of the part before it. */
     if (req->call.err == OK && result->deleted.logged) {
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
     }
+
     if (req->call.err != OK || result->deleted.ranges_count == 0) {
         parts->next(req);
         return;
     }
 
+    /* The state machine may have stopped early, so end_seq says how far this part got. */
     struct msg_delete_result *deleted = &result->deleted;
     parts->is_unchecked = false;
     forget_ranges(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
+
+    /* Pause before the next part, so that other requests can run. */
     if (parts->left_count > 0) {
         msg_result_free(result);
         uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSES * (now_ms - parts->sent_ms);
         request_wait_until(req, now_ms + (MIN(pause_ms, PAUSE_MOST_MS)), send);
         return;
     }
+
+    /* That was the last part. Make its result describe the whole delete. */
     deleted->ranges = parts->ranges;
     deleted->ranges_count = parts->ranges_count;
     deleted->start_seq = parts->ranges[0].start;
@@ -68,6 +79,7 @@ static void part_done(struct request *req)
     parts->next(req);
 }
 
+/* Sends one command with the first ranges that are left. */
 static void send(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
@@ -78,6 +90,7 @@ static void send(struct request *req)
          * instead of failing */
         .flags = parts->flags | (parts->is_unchecked ? 0 : COMMAND_CLAMP),
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
+
     parts->sent_ms = clock_mono_ms();
     if (!http_is_stopping(req->http)) /* each command gets the full request timeout */
         req->timed_from_ms = parts->sent_ms;
@@ -106,12 +119,16 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
 {
     size_t size = parts->ranges_count * sizeof(*parts->ranges);
     parts->next = next;
+
+    /* Work on a copy of the ranges: forget_ranges changes them, and the final result needs the originals. */
     parts->left = arena_alloc(&req->arena, size + 1);
     parts->left_count = parts->ranges_count;
     if (size > 0)
         memcpy(parts->left, parts->ranges, size);
+
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);
+
     req->delete_parts = parts;
     send(req);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a caller learns of a legal hold: everyone that a channel is held, but only an admin by which hold.
- * Thread: the request's. */
+/* Tells a caller about a legal hold. Every caller may learn that a channel is held, but only an admin learns the
+ * name of the hold. Thread: the request's. */
 #ifndef HTTP_HELD_H
 #define HTTP_HELD_H
 

@@ -19,6 +19,7 @@ enum err json_fields_check(const struct request *req, const struct jvalue *objec
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' must not be null: leave it out", (int)member->key.len,
                            (const char *)member->key.data);
         }
+
         if (parameters != NULL && words_has(parameters, member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the query, not in the body", (int)member->key.len,
                            (const char *)member->key.data);
@@ -34,15 +35,18 @@ enum err json_fields_parse(struct request *req, const struct jvalue **ret_object
         *ret_object = NULL;
         return OK;
     }
+
     enum err err = jvalue_parse(req->body, 3, &req->arena, &body, why);
     if (err != OK)
         return err;
     if (body->kind != JVALUE_OBJECT)
         return why_set(why, ERR_BAD_JSON, "the body must be a JSON object");
+
     *ret_object = body;
     return json_fields_check(req, body, req->route->members, why);
 }
 
+/* Returns the member with this name, or NULL if it is absent. object may be NULL. */
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
     const struct jvalue *value = object == NULL ? NULL : jvalue_find(object, name);
@@ -59,6 +63,7 @@ enum err json_fields_number(const struct jvalue *object, const char *name, uint6
         (uint64_t)value->integer > max)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to %llu", name,
                        (unsigned long long)min, (unsigned long long)max);
+
     *ret = (uint64_t)value->integer;
     if (ret_has != NULL)
         *ret_has = true;
@@ -83,6 +88,7 @@ enum err json_fields_text(const struct jvalue *object, const char *name, char *r
     if (value->kind != JVALUE_STRING || value->string.len >= size || utf8_has_control(value->string))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string of at most %zu bytes without control characters",
                        name, size - 1);
+
     if (value->string.len > 0)
         memcpy(ret, value->string.data, value->string.len);
     ret[value->string.len] = '\0';
@@ -118,6 +124,7 @@ enum err json_fields_string(const struct jvalue *object, const char *name, size_
     const struct jvalue *value = find(object, name);
     if (value == NULL)
         return OK;
+
     if (value->kind != JVALUE_STRING)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string", name);
     if (value->string.len > max)
@@ -125,6 +132,7 @@ enum err json_fields_string(const struct jvalue *object, const char *name, size_
                        value->string.len, max);
     if (utf8_has_control(value->string))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must not have control characters", name);
+
     *ret = value->string;
     return OK;
 }

@@ -21,6 +21,7 @@ static struct slice trim(const char *at, size_t len)
     return (struct slice){at, len};
 }
 
+/* Compares a slice with text, ignoring case. */
 static bool is_text(struct slice slice, const char *text)
 {
     return slice.len == strlen(text) && strncasecmp(slice.at, text, slice.len) == 0;
@@ -43,9 +44,11 @@ static struct slice take(const char **at, const char *end, char separator)
     return trim(first, (size_t)(found_at - first));
 }
 
-/* Returns how closely a media range matches: 3 exactly, 2 by type, 1 any, 0 not at all. */
+/* Returns how closely a media range of the Accept header, such as "text/csv", matches a media type: 3 exactly, 2 by
+ * the part before the slash, 1 as the wildcard for all types, 0 not at all. */
 static int fit(struct slice range, enum media media)
 {
+    /* The usual name of each type, and another one that clients send. */
     static const char *const names[][2] = {
         [MEDIA_JSON] = {"application/json", "application/json"},
         [MEDIA_NDJSON] = {"application/x-ndjson", "application/ndjson"},
@@ -59,11 +62,13 @@ static int fit(struct slice range, enum media media)
         [MEDIA_SVG] = {"image/svg+xml", "image/svg+xml"},
         [MEDIA_METRICS] = {"text/plain", "text/plain"},
     };
+
     if (is_text(range, "*/*"))
         return 1;
     const char *name = names[media][0];
     if (is_text(range, name) || is_text(range, names[media][1]))
         return 3;
+
     size_t type_len = (size_t)(strchr(name, '/') - name) + 1;
     return range.len == type_len + 1 && range.at[type_len] == '*' && strncasecmp(range.at, name, type_len) == 0 ? 2 : 0;
 }
@@ -73,6 +78,8 @@ static int quality(struct slice parameter)
 {
     if (!has_prefix(parameter, "q="))
         return -1;
+
+    /* The first digit is worth 1000, the next one 100, and so on. */
     int value = 0, scale = 1000;
     for (size_t i = 2; i < parameter.len && scale > 0; i++) {
         char c = parameter.at[i];
@@ -86,11 +93,14 @@ static int quality(struct slice parameter)
     return MIN(value, 1000);
 }
 
+/* Returns the quality, from 0 to 1000, that an Accept header gives to a media type. If several items of the header
+ * match, the most specific one decides. */
 static int quality_of(const char *accept, enum media media)
 {
     const char *at = accept, *end = accept + strlen(accept);
     int best_fit = 0, best_quality = 0;
     while (at < end) {
+        /* An item is a media range with optional parameters, like "text/csv;q=0.5". */
         struct slice item = take(&at, end, ',');
         const char *inner = item.at, *inner_end = item.at + item.len;
         struct slice range = take(&inner, inner_end, ';');
@@ -99,6 +109,7 @@ static int quality_of(const char *accept, enum media media)
             int found = quality(take(&inner, inner_end, ';'));
             q = found >= 0 ? found : q;
         }
+
         int fits = fit(range, media);
         if (fits > best_fit || (fits == best_fit && fits > 0 && q > best_quality)) {
             best_fit = fits;
@@ -112,6 +123,7 @@ enum media media_type_choose(const char *accept, const uint8_t *offers, uint32_t
 {
     if (accept == NULL || accept[0] == '\0' || strcmp(accept, "*/*") == 0)
         return (enum media)offers[0];
+
     enum media best = MEDIA_NONE;
     int best_quality = 0;
     for (uint32_t i = 0; i < count && offers[i] != MEDIA_NONE; i++) {
@@ -124,12 +136,14 @@ enum media media_type_choose(const char *accept, const uint8_t *offers, uint32_t
     return best;
 }
 
+/* Returns whether the parameters of a Content-Type, from `at` to `end`, name a charset other than UTF-8 or ASCII. */
 static bool has_foreign_charset(const char *at, const char *end)
 {
     while (at < end) {
         struct slice parameter = take(&at, end, ';');
         if (!has_prefix(parameter, "charset="))
             continue;
+
         struct slice value = {parameter.at + 8, parameter.len - 8};
         if (value.len >= 2 && value.at[0] == '"')
             value = (struct slice){value.at + 1, value.len - 2};
@@ -142,6 +156,7 @@ bool media_type_of_body(const char *content_type, enum body_form *ret)
 {
     if (content_type == NULL)
         return false;
+
     const char *at = content_type, *end = content_type + strlen(content_type);
     struct slice type = take(&at, end, ';');
     if (is_text(type, "application/json"))
@@ -152,5 +167,6 @@ bool media_type_of_body(const char *content_type, enum body_form *ret)
         *ret = BODY_IS_RAW;
     else
         return false;
+
     return *ret == BODY_IS_RAW || !has_foreign_charset(at, end);
 }

@@ -20,6 +20,7 @@ bool path_decode(struct bytes raw, bool plus_is_space, struct arena *arena, stru
         *ret = raw;
         return true;
     }
+
     uint8_t *out = arena_alloc(arena, raw.len);
     size_t len = 0;
     for (size_t i = 0; i < raw.len; i++) {
@@ -41,6 +42,7 @@ bool path_decode(struct bytes raw, bool plus_is_space, struct arena *arena, stru
     return true;
 }
 
+/* Returns the length of the "http://" or "https://" at the start of target, or 0 if there is none. */
 static size_t scheme_len(struct bytes target)
 {
     static const char *const schemes[] = {"http://", "https://"};
@@ -57,10 +59,13 @@ struct bytes path_origin_form(struct bytes target)
     size_t start = scheme_len(target), end = start;
     if (start == 0)
         return target;
+
+    /* Skip the host and the port. */
     while (end < target.len && memchr("/?#", target.data[end], 3) == NULL)
         end++;
     if (end == start)
         return target;
+
     /* A target without a path means '/', whatever its query. */
     if (end == target.len || target.data[end] == '?')
         return bytes_of_string("/");
@@ -70,10 +75,12 @@ struct bytes path_origin_form(struct bytes target)
 enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, struct why *why)
 {
     struct path path = {.raw = target, .query = BYTES_NONE, .count = 0};
+
     /* HTTP clients never send a fragment. If it became part of a channel name, a delete could go to
      * the wrong channel. */
     if (target.len > 0 && memchr(target.data, '#', target.len) != NULL)
         return why_set(why, ERR_BAD_REQUEST, "a '#' in the request target must be sent as '%%23'");
+
     const uint8_t *separator = target.len == 0 ? NULL : memchr(target.data, '?', target.len);
     if (separator != NULL) {
         path.raw.len = (size_t)(separator - target.data);
@@ -81,6 +88,8 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
     }
     if (path.raw.len == 0 || path.raw.data[0] != '/')
         return why_set(why, ERR_BAD_REQUEST, "the request target must begin with '/'");
+
+    /* Split first and decode afterwards, so that "%2F" stays inside its segment. */
     size_t start = 1;
     while (start <= path.raw.len) {
         size_t end = start;
@@ -93,6 +102,7 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
         path.count++;
         start = end + 1;
     }
+
     *ret = path;
     return OK;
 }

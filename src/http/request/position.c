@@ -18,6 +18,7 @@ static uint32_t hash_of(struct channel channel, uint64_t history)
     return (uint32_t)hash64_of_pair(history + channel.type, channel.id);
 }
 
+/* Returns whether the position has any of the three optional fields (msg/changes.h). */
 static bool is_midway(const struct msg_position *position)
 {
     return position->scan_seq != 0 || position->scan_index != 0 || position->seen_index != 0;
@@ -27,6 +28,7 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
 {
     struct buf raw = BUF_INIT;
     assert(position->history != 0);
+
     buf_put_u8(&raw, POSITION_VERSION);
     buf_put_le64(&raw, position->history);
     buf_put_le32(&raw, hash_of(channel, position->history));
@@ -37,20 +39,24 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
         buf_put_varint(&raw, position->scan_index);
         buf_put_varint(&raw, position->seen_index);
     }
+
     buf_put_le32(&raw, crc32c(buf_bytes(&raw)));
     base64url_append(buf, buf_bytes(&raw));
     buf_done(&raw);
 }
 
+/* Decodes a position from its binary form. raw must be longer than CRC_BYTES. */
 static enum err decode(struct bytes raw, struct channel channel, struct msg_position *ret, struct why *why)
 {
     struct reader crc = reader_of(bytes_of(raw.data + raw.len - CRC_BYTES, CRC_BYTES));
     raw.len -= CRC_BYTES;
     if (reader_le32(&crc) != crc32c(raw))
         return why_set(why, ERR_BAD_POSITION, "the position is damaged");
+
     struct reader reader = reader_of(raw);
     if (reader_u8(&reader) != POSITION_VERSION)
         return why_set(why, ERR_BAD_POSITION, "the position was made by another version");
+
     struct msg_position position = {.history = reader_le64(&reader)};
     uint32_t hash = reader_le32(&reader);
     position.index = reader_varint(&reader);
@@ -61,11 +67,14 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
         position.scan_index = reader_varint(&reader);
         position.seen_index = reader_varint(&reader);
     }
+
+    /* Accept only what position_append can have written. */
     if (!reader_is_done(&reader) || position.history == 0 || has_rest != is_midway(&position) ||
         !msg_position_is_valid(&position))
         return why_set(why, ERR_BAD_POSITION, "the position is damaged");
     if (hash != hash_of(channel, position.history))
         return why_set(why, ERR_BAD_POSITION, "the position is of another channel");
+
     *ret = position;
     return OK;
 }

@@ -40,6 +40,7 @@ static enum err refuse_empty(struct bytes name, struct why *why)
                    (const char *)name.data);
 }
 
+/* Appends a decoded parameter to query, if it is valid, allowed and not repeated. */
 static enum err add(struct query *query, struct bytes name, struct bytes value, const char *allowed, struct why *why)
 {
     if (!utf8_is_valid(name) || !utf8_is_valid(value) || utf8_has_control(name))
@@ -52,6 +53,7 @@ static enum err add(struct query *query, struct bytes name, struct bytes value, 
                            (const char *)name.data);
     if (query->count == HTTP_MAX_PARAMETERS)
         return why_set(why, ERR_BAD_PARAMETER, "at most %d parameters are allowed", HTTP_MAX_PARAMETERS);
+
     query->items[query->count].name = name;
     query->items[query->count++].value = value;
     return OK;
@@ -62,6 +64,7 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
     ret->count = 0;
     size_t start = 0;
     while (start < text.len) {
+        /* Take the next item, up to an '&'. */
         size_t end = start;
         while (end < text.len && text.data[end] != '&')
             end++;
@@ -69,6 +72,8 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         start = end + 1;
         if (item.len == 0)
             continue;
+
+        /* Split it into name and value. A name without '=' is allowed: it sets a flag. */
         const uint8_t *separator = memchr(item.data, '=', item.len);
         if (separator != NULL) {
             value = bytes_of(separator + 1, (size_t)(item.data + item.len - separator) - 1);
@@ -76,6 +81,7 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         }
         if (!path_decode(item, true, arena, &item) || !path_decode(value, true, arena, &value))
             return why_set(why, ERR_BAD_PARAMETER, "invalid percent escape in the query");
+
         enum err err = add(ret, item, value, allowed, why);
         if (err != OK)
             return err;
@@ -121,6 +127,7 @@ enum err query_bool(const struct query *query, const char *name, bool *ret, stru
     struct bytes text;
     if (!query_find(query, name, &text))
         return OK;
+
     if (text.len == 0 || bytes_is_text(text, "1") || bytes_is_text(text, "true"))
         *ret = true;
     else if (bytes_is_text(text, "0") || bytes_is_text(text, "false"))
@@ -136,12 +143,14 @@ enum err query_text(const struct query *query, const char *name, size_t max, str
     struct bytes text;
     if (!query_find(query, name, &text))
         return OK;
+
     if (text.len == 0)
         return refuse_empty(bytes_of_string(name), why);
     if (text.len > max)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %zu are allowed", name, text.len, max);
     if (utf8_has_control(text))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must not have control characters", name);
+
     *ret = text;
     return OK;
 }

@@ -13,12 +13,14 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
 {
     struct bytes text;
     *ret = (struct read_options){.consistency = NODE_LINEARIZABLE};
+
     if (query_find(&req->query, "consistency", &text)) {
         if (bytes_is_equal(text, bytes_of_string("local")))
             ret->consistency = NODE_LOCAL;
         else if (!bytes_is_equal(text, bytes_of_string("linearizable")))
             return why_set(why, ERR_BAD_PARAMETER, "'consistency' must be 'linearizable' or 'local'");
     }
+
     if (query_find(&req->query, "max_staleness", &text)) {
         if (ret->consistency != NODE_LOCAL)
             return why_set(why, ERR_BAD_PARAMETER, "'max_staleness' is only allowed with 'consistency=local'");
@@ -26,6 +28,7 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
             return why_set(why, ERR_BAD_PARAMETER,
                            "'max_staleness' must be a duration like 500ms or 2s, at most one day");
     }
+
     return query_number(&req->query, "min_index", 0, HTTP_MAX_INTEGER, &ret->min_index, why);
 }
 
@@ -39,14 +42,18 @@ static void start_slice(struct request *req, struct read_options *options)
     request_prepare_read(req, call, req->slot, options->consistency);
     call->read.min_index = options->min_index;
     call->read.max_staleness_ms = options->max_staleness_ms;
+
     uint64_t end_ms = clock_mono_ms() + SLICE_MS;
     if (end_ms + SLICE_MS > call->deadline_ms)
         options->is_last_call = true; /* no time for another slice */
     if (!options->is_last_call)
         call->deadline_ms = end_ms;
+
     request_wait_calls(req, call, 1, slice_done);
 }
 
+/* Runs when a READ call has ended. Passes its result to options->next, or starts another call if only the slice has
+ * timed out. */
 static void slice_done(struct request *req)
 {
     struct read_options *options = req->state;
@@ -56,12 +63,14 @@ static void slice_done(struct request *req)
         options->next(req);
         return;
     }
+
     if (http_is_stopping(req->http)) {
         struct why why;
         why_set(&why, ERR_STOPPING, "the server is stopping");
         reply_problem(req, ERR_STOPPING, &why);
         return;
     }
+
     /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left.
      * Each linearizable call gets a new Raft read index, so on a lagging replica short calls might never succeed. */
     options->is_last_call = call->applied_index >= options->min_index;
@@ -96,11 +105,13 @@ bool read_options_channel(struct request *req, struct msg_channel *ret)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return false;
+
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return false;
     }
+
     *ret = answer.channel;
     reply_set_applied(req, ret->applied_index);
     return true;

@@ -196,6 +196,7 @@ json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
     buf_put_u8(&text, '{');
     reply_problem_members(&text, err, why);
     buf_put_u8(&text, '}');
+
     enum err parsed = jtree_parse(buf_bytes(&text), &problem, NULL);
     assert(parsed == OK);
     json_object_update_new(object, problem);
@@ -203,7 +204,7 @@ json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
     return object;
 }
 
-/* Whether errors of this route have their own format. */
+/* Returns whether the route writes its errors in a format of its own, and not as RFC 9457 problems. */
 static bool has_own_form(const struct request *req)
 {
     return req->route != NULL && req->route->write_problem != NULL;
@@ -212,22 +213,27 @@ static bool has_own_form(const struct request *req)
 void reply_problem_begin(struct request *req, enum err err, const struct why *why)
 {
     assert(err != OK);
+
+    /* The client gets only a general text for an internal error, so the cause must go into the log. */
     if (err_kind(err) == ERR_KIND_BROKEN)
         log_every(100, LOG_LEVEL_ERROR, "http", "internal error in a request", "route=%s code=%s why=%s " ORIGIN_FIELDS,
                   req->route == NULL ? "-" : req->route->name, err_slug(err), LOG_QUOTED(why == NULL ? "" : why->text),
                   ORIGIN_ARGS(req->id, req->trace));
+
     buf_clear(&req->out);
     buf_put_u8(&req->out, '{');
     int status = reply_status_of(err);
     req->err = err;
     if (status == 503 && req->retry_after == NULL)
         req->retry_after = "1";
+
     if (has_own_form(req)) {
         status = req->route->write_problem(&req->out, err, why);
         req->envelope_len = req->out.len;
         reply_send(req, status, MEDIA_JSON);
         return;
     }
+
     reply_problem_members(&req->out, err, why);
     jwrite_member_text(&req->out, "request_id", req->id);
     reply_send(req, status, MEDIA_PROBLEM);
@@ -260,11 +266,14 @@ void reply_instead(struct request *req, enum err err, const struct why *why)
 void reply_call_error(struct request *req, const struct node_call *call)
 {
     assert(call->err != OK);
+
+    /* Retry-After is in whole seconds. Round up, so that the client does not come back too early. */
     if (call->retry_after_ms > 0) {
         char *text = arena_alloc(&req->arena, 16);
         snprintf(text, 16, "%u", (call->retry_after_ms + 999) / 1000);
         req->retry_after = text;
     }
+
     reply_problem_begin(req, call->err, &call->why);
     jwrite_member_u64(&req->out, "slot", call->slot);
     if (call->leader != 0)
@@ -286,15 +295,20 @@ bool reply_calls_error(struct request *req)
 bool reply_etag_matches(const char *header, const char *tag)
 {
     const char *at = header;
+
+    /* If-None-Match uses the weak comparison, which ignores the prefix "W/" on both sides. */
     if (strncmp(tag, "W/", 2) == 0)
         tag += 2;
     size_t len = strlen(tag);
+
+    /* The header is a list of tags, separated by commas. '*' matches any tag. */
     while (*at != '\0') {
         at += strspn(at, " \t,");
         if (*at == '*')
             return true;
         if (strncmp(at, "W/", 2) == 0)
             at += 2;
+
         size_t item = strcspn(at, ",");
         size_t trimmed = item;
         while (trimmed > 0 && (at[trimmed - 1] == ' ' || at[trimmed - 1] == '\t'))
@@ -311,6 +325,7 @@ bool reply_is_unchanged(struct request *req)
     if (req->headers.if_none_match == NULL || req->etag[0] == '\0' ||
         !reply_etag_matches(req->headers.if_none_match, req->etag))
         return false;
+
     buf_clear(&req->out);
     reply_send(req, 304, MEDIA_NONE);
     return true;

@@ -14,8 +14,7 @@ int reply_status_of(enum err err);
  * software. */
 enum err reply_public_error(enum err err);
 const char *reply_media_type(enum media media);
-/* Returns the `detail` of an error. Internal errors get a general text; their cause is only logged.
- */
+/* Returns the `detail` of an error. Internal errors get a general text; their cause is only logged. */
 const char *reply_detail(enum err err, const struct why *why);
 
 /* Finishes a handler with the body in req->out. */
@@ -41,7 +40,9 @@ void reply_call_error(struct request *req, const struct node_call *call);
 bool reply_calls_error(struct request *req);
 /* Returns true, and replies with 304, if If-None-Match has the reply's ETag. */
 bool reply_is_unchanged(struct request *req);
+/* Adds a header to the reply. name and value are not copied: they must be static or in the request's arena. */
 void reply_header(struct request *req, const char *name, const char *value);
+/* Sets the header Lethe-Applied-Index. */
 void reply_set_applied(struct request *req, uint64_t applied_index);
 /* Returns whether an If-None-Match header names this tag. */
 bool reply_etag_matches(const char *header, const char *tag);

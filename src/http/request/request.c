@@ -31,10 +31,12 @@ void request_prepare_read(struct request *req, struct node_call *call, uint32_t 
 
 struct msg_query *request_ask(struct request *req, enum msg_query_kind kind)
 {
+    /* Memory in an arena cannot grow, so copy the queries into a larger array. */
     struct msg_query *queries = arena_zero(&req->arena, (req->queries_count + 1) * sizeof(*queries));
     if (req->queries_count > 0)
         memcpy(queries, req->queries, req->queries_count * sizeof(*queries));
     req->queries = queries;
+
     struct msg_query *query = &queries[req->queries_count++];
     *query = (struct msg_query){.kind = (uint8_t)kind, .channel = req->channel, .slot = req->slot};
     return query;
@@ -46,6 +48,8 @@ enum err request_answer(struct request *req, const struct node_call *call, uint3
     const struct local_answer *all = exchange_of(req)->answers;
     if (all == NULL || call != &req->call)
         return node_answer(http_node(req->http), call, at, &req->arena, ret, why);
+
+    /* exchange_read_ahead has already run the queries of this call. */
     assert(at < call->read.queries_count);
     *ret = all[at].answer;
     return all[at].err == OK ? OK : why_set(why, all[at].err, "%s", all[at].why.text);
@@ -92,6 +96,7 @@ bool request_wait_seen(struct request *req, request_handler *next)
     uint64_t now_ms = clock_mono_ms();
     if (ex->unseen_ms == 0)
         ex->unseen_ms = now_ms;
+
     if (now_ms - ex->unseen_ms >= SEEN_MAX_MS || http_is_stopping(req->http))
         return false;
     request_wait_until(req, now_ms + SEEN_POLL_MS, next);
@@ -158,10 +163,12 @@ enum err request_become_reader(struct request *req, struct why *why)
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state)
 {
     reply_send(req, 200, media);
+
     /* HEAD gets no stream. Otherwise libmicrohttpd would send the final chunk of a chunked body, although HEAD has no
      * body. */
     if (exchange_of(req)->is_head)
         return;
+
     req->calls_count = 0; /* earlier calls are finished */
     req->is_long = true;
     exchange_of(req)->stream_more = more;

@@ -10,9 +10,9 @@
 
 enum { LISTENER_MAIN, LISTENER_ADMIN, LISTENERS };
 
-/* Requests ask the main thread whether this node could start again (http_begin_restart_check). Each takes a number, and
- * accepts only the result of a check that has begun afterwards. One check serves all requests that wait, so a flood of
- * them causes no more work. */
+/* Requests ask the main thread whether this node could start again (http_begin_restart_check). Each request takes
+ * the next number, and accepts only the result of a check that began after that. One check serves all requests that
+ * wait, so a flood of them causes no more work. */
 struct restart_check {
     struct mutex lock;
     uint64_t asked;        /* the number of the last request */

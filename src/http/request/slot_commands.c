@@ -9,6 +9,7 @@
 
 enum { PAUSE_MS = 50 }; /* before a command is sent again to slots that were too busy for it */
 
+/* The state of a request that sends a command to all slots (req->state). */
 struct slot_commands {
     const struct command *command;
     uint32_t group_size;
@@ -33,6 +34,7 @@ static void refuse(struct request *req, const struct node_call *failed, uint32_t
         reply_call_error(req, failed);
         return;
     }
+
     struct why why;
     why_set(&why, ERR_OUTCOME_UNKNOWN, "this was done in %u of %u slots, but not in slot %u: repeat the request (%s)",
             applied, state->end, failed->slot, failed->why.text);
@@ -52,11 +54,13 @@ enum err slot_commands_check_busy(struct node_call *call)
                                "too many jobs, or jobs with too many users, are deleting messages now: retry later");
 }
 
-/* A command that is applied in some slots only leaves its client with an unknown outcome. So backpressure in a slot makes
- * the request wait. */
+/* Runs when the calls of a group have ended. Goes on with the next group, sends the command again to the slots that
+ * were busy, or replies with an error. */
 static void group_done(struct request *req)
 {
     struct slot_commands *state = req->state;
+
+    /* Collect the slots that have not applied the command, and choose the error to report. */
     const struct node_call *failed = NULL;
     bool are_busy = true;
     state->open_count = 0;
@@ -72,6 +76,9 @@ static void group_done(struct request *req)
         if (failed == NULL || (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
             failed = call;
     }
+
+    /* A command that is applied in only some slots leaves its client with an unknown outcome. So once any slot has
+     * applied it, the request waits for busy slots instead of failing. */
     uint32_t applied = state->at - state->open_count;
     uint64_t now_ms = clock_mono_ms();
     if (failed == NULL)
@@ -82,6 +89,7 @@ static void group_done(struct request *req)
         refuse(req, failed, applied);
 }
 
+/* Sends the command to the slots of the current group that have not applied it yet. */
 static void send_open(struct request *req)
 {
     struct slot_commands *state = req->state;
@@ -91,6 +99,7 @@ static void send_open(struct request *req)
     request_wait_calls(req, state->calls, state->open_count, group_done);
 }
 
+/* Starts the next group of slots. After the last group, runs the caller's next handler. */
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
@@ -99,6 +108,7 @@ static void send_group(struct request *req)
         state->next(req);
         return;
     }
+
     for (state->open_count = 0; state->at < state->end && state->open_count < state->group_size; state->at++)
         state->open[state->open_count++] = state->at;
     state->until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);

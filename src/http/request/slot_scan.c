@@ -11,26 +11,31 @@
 #include "sys/clock.h"
 #include "text/jwrite.h"
 
+/* Returns how many items the next read of a slot may return. */
 static uint32_t piece_limit(const struct slot_scan *scan)
 {
     return scan->left < HTTP_PIECE_ITEMS ? (uint32_t)scan->left : HTTP_PIECE_ITEMS;
 }
 
+/* Lets the list take the next items of slot `at`, and checks the memory limit afterwards. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     if (scan->is_unbounded && http_is_stopping(req->http))
         return why_set(why, ERR_STOPPING, "the server is stopping");
+
     enum err err = scan->visit(req, scan, why);
     if (scan->is_unbounded)
         req->timed_from_ms = clock_mono_ms();
 
-    /* Otherwise the request would grow with the number of slots, and with each scan that it repeats. */
+    /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
+     * scan that it repeats. */
     exchange_free_answer(exchange_of(req), &scan->calls[scan->at - scan->group]);
     return err == OK ? request_check_memory(req, why) : err;
 }
 
 static void group_asked(struct request *req);
 
+/* Prepares the READ call and the query for one slot of the current group. */
 static void prepare(struct request *req, struct slot_scan *scan, uint32_t slot)
 {
     struct node_call *call = &scan->calls[slot - scan->group];
@@ -55,12 +60,16 @@ static void visit_group(struct request *req)
             request_yield(req, visit_group);
             return;
         }
+
+        /* Look at the answer now, because visit frees it. */
         bool is_elsewhere = slot_scan_call(scan)->answer != NULL;
         enum err err = visit(req, scan, &why);
         if (err != OK) {
             reply_problem(req, err, &why);
             return;
         }
+
+        /* If the slot has more items in this node's store, the next iteration reads them without a new call. */
         bool is_full = scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
         if (!scan->more) {
             scan->at++;
@@ -70,12 +79,14 @@ static void visit_group(struct request *req)
             return;
         }
     }
+
     if (scan->at >= scan->end || scan->more)
         scan->finish(req);
     else
         slot_scan_start(req);
 }
 
+/* Runs when READ calls of the current group have ended. */
 static void group_asked(struct request *req)
 {
     const struct slot_scan *scan = req->state;
@@ -91,6 +102,7 @@ void slot_scan_start(struct request *req)
         scan->finish(req);
         return;
     }
+
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
     if (count > scan->capacity) {
@@ -132,6 +144,7 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan)
 enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
+    /* The page may have filled up since the call was prepared, so set the query again with the current limit. */
     scan->ask(scan, scan->at, piece_limit(scan), &scan->queries[scan->at - scan->group]);
     return node_answer(http_node(req->http), slot_scan_call(scan), 0, arena, ret, why);
 }
@@ -153,6 +166,8 @@ void slot_scan_reply(struct request *req, const struct slot_scan *scan, const st
     struct buf cursor = BUF_INIT;
     if (scan->more)
         cursor_append(&cursor, next);
+
+    /* JSON has the cursor in the body. Other formats have no place for it, so it goes into a header. */
     if (req->accepts == MEDIA_JSON) {
         jwrite_member_bool(&req->out, "more", scan->more);
         if (scan->more)
@@ -163,6 +178,7 @@ void slot_scan_reply(struct request *req, const struct slot_scan *scan, const st
     } else if (scan->more) {
         reply_header(req, "Lethe-Next-Cursor", arena_string(&req->arena, buf_bytes(&cursor)));
     }
+
     reply_send(req, 200, req->accepts);
     buf_done(&cursor);
 }

@@ -7,6 +7,7 @@
 const uint32_t stats_bounds_us[STATS_BUCKETS] = {100,   250,   500,    1000,   2500,   5000,    10000,
                                                  25000, 50000, 100000, 250000, 500000, 1000000, 5000000};
 
+/* Only one thread writes a counter, so a load and a store are enough, and cheaper than an atomic addition. */
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value)
 {
     uint64_t before = atomic_load_explicit(counter, memory_order_relaxed);

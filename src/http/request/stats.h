@@ -54,6 +54,7 @@ struct http_stats {
 };
 
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value);
+/* Adds the duration of one request to a histogram. */
 void stats_observe(struct stats_latency *latency, uint64_t took_us);
 /* Adds all counters of stats to sum, which no other thread may use. */
 void stats_sum(struct http_stats *sum, const struct http_stats *stats);

@@ -14,6 +14,7 @@ static enum node_consistency consistency_of(const struct stream_query *reader)
     return reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER;
 }
 
+/* Starts a READ call with the stream's queries. It needs no next handler, because the stream's `more` runs again. */
 static void start_call(struct request *req, struct stream_query *reader)
 {
     struct node_call *call = &req->call;
@@ -21,6 +22,7 @@ static void start_call(struct request *req, struct stream_query *reader)
     call->read.queries = reader->queries;
     call->read.queries_count = reader->queries_count;
     call->deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+
     request_wait_calls(req, call, 1, NULL);
     reader->is_calling = true;
 }
@@ -54,16 +56,19 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
     reader->is_calling = false;
     if (call->err != OK)
         return why_set(why, call->err, "%s", call->why.text);
+
     bool is_remote = call->answer != NULL;
     ex->part_answer = call->answer;
     enum err err = is_remote ? decode_answers(req, reader, why) : read_here(req, reader, why);
     call->answer = NULL; /* ex owns it now */
+
     reader->served_by = call->served_by;
     reader->by_call = is_remote; /* after a local answer, the next part needs no call */
     return err;
 }
 
-/* An idle tail has no payloads, so it can continue to report that its node has no leader. */
+/* Returns whether the answer may have payloads of messages. That of an idle tail has none, so it may come from a
+ * replica that is not current. The tail can then continue to report that its node has no leader. */
 static bool may_have_payloads(const struct stream_query *reader)
 {
     if (reader->queries[0].kind != MSG_QUERY_CHANGES)
@@ -76,6 +81,7 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
 {
     enum err err = OK;
     *ret_waits = false;
+
     if (reader->is_calling) {
         err = finish_call(req, reader, why);
     } else {
@@ -86,12 +92,16 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
             bool is_current = was_current && node_is_current(http_node(req->http), req->slot);
 
             reader->served_by = node_self(http_node(req->http));
+
+            /* A replica that is not current may have missed a delete, so its messages must not be sent. */
             bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
             reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
         }
         if (reader->by_call)
             start_call(req, reader);
     }
+
+    /* If the rows are not in memory, the stream tries again on a disk-read thread. */
     exchange_of(req)->needs_disk = err == ERR_WOULD_WAIT;
     *ret_waits = reader->is_calling || err == ERR_WOULD_WAIT;
     return *ret_waits ? OK : err;

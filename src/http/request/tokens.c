@@ -68,6 +68,7 @@ struct bytes token_of_header(const char *header)
     size_t len = sizeof(scheme) - 1;
     if (strncasecmp(header, scheme, len) != 0 || header[len] != ' ')
         return BYTES_NONE;
+
     const char *at = header + len;
     at += strspn(at, " ");
     struct bytes ret = bytes_of_string(at);
@@ -77,6 +78,8 @@ struct bytes token_of_header(const char *header)
 }
 
 /* ---- reading the file ---------------------------------------------------------------------------- */
+
+/* Returns ERR_BAD_CONFIG, with the file name and the line number before the message. */
 static enum err refuse(const struct token_line *line, const char *format, ...) PRINTF_LIKE(2, 3);
 static enum err refuse(const struct token_line *line, const char *format, ...)
 {
@@ -102,6 +105,7 @@ static struct bytes take_word(struct token_line *line)
     size_t end = start;
     while (end < line->rest.len && !is_space(line->rest.data[end]))
         end++;
+
     struct bytes word = bytes_of(line->rest.data + start, end - start);
     line->rest = bytes_of(line->rest.data + end, line->rest.len - end);
     if (word.len > 0 && word.data[0] == '#')
@@ -109,6 +113,7 @@ static struct bytes take_word(struct token_line *line)
     return word;
 }
 
+/* Returns whether text is a valid name for a token. */
 static bool is_name(struct bytes text)
 {
     if (text.len == 0 || text.len > TOKEN_NAME_MAX_BYTES)
@@ -144,6 +149,7 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
     return true;
 }
 
+/* Returns the start of `bytes` as a C string, for an error message. */
 static const char *text_of(const struct token_line *line, struct bytes bytes)
 {
     return arena_string(line->arena, bytes_of(bytes.data, MIN(bytes.len, 60)));
@@ -158,6 +164,7 @@ static enum err parse_prefix(struct token_line *line, struct bytes text, struct 
     if (slash == NULL || !number_parse(bytes_of(text.data, type_len), UINT8_MAX, &type))
         return refuse(line, "'%s' must be a channel type and a prefix of channel ids, like 2/room-",
                       text_of(line, text));
+
     grant->is_limited = true;
     grant->type = (uint8_t)type;
     if (!decode(bytes_of(slash + 1, text.len - type_len - 1), line->arena, &grant->prefix))
@@ -165,11 +172,13 @@ static enum err parse_prefix(struct token_line *line, struct bytes text, struct 
     return OK;
 }
 
+/* Parses one role, like "read", or a role with its channels, like "delete@2/room-". */
 static enum err parse_grant(struct token_line *line, struct bytes text, struct token_grant *grant)
 {
     const uint8_t *at = text.len > 0 ? memchr(text.data, '@', text.len) : NULL;
     size_t role_len = at == NULL ? text.len : (size_t)(at - text.data);
     struct bytes role = bytes_of(text.data, role_len);
+
     *grant = (struct token_grant){0};
     for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (bytes_is_equal(role, bytes_of_string(role_names[i])))
@@ -178,6 +187,7 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
         return refuse(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
     if (grant->role == 0)
         return refuse(line, "unknown role '%s'; use read, write, delete, admin or metrics", text_of(line, role));
+
     if (at == NULL)
         return OK;
     if (grant->role == ROLE_ADMIN || grant->role == ROLE_METRICS)
@@ -185,11 +195,13 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
     return parse_prefix(line, bytes_of(at + 1, text.len - role_len - 1), grant);
 }
 
+/* Parses a list of grants, separated by commas, into token. */
 static enum err parse_roles(struct token_line *line, struct bytes text, struct token *token)
 {
     struct token_grant grants[TOKEN_GRANTS_MAX];
     if (text.len == 0)
         return refuse(line, "no roles after the name '%s'", token->name);
+
     while (true) {
         const uint8_t *comma = memchr(text.data, ',', text.len);
         size_t len = comma == NULL ? text.len : (size_t)(comma - text.data);
@@ -198,17 +210,20 @@ static enum err parse_roles(struct token_line *line, struct bytes text, struct t
         enum err err = parse_grant(line, bytes_of(text.data, len), &grants[token->grants_count++]);
         if (err != OK)
             return err;
+
         if (comma == NULL)
             break;
         text = bytes_of(comma + 1, text.len - len - 1);
         if (text.len == 0)
             return refuse(line, "the list of roles must not end with a comma");
     }
+
     struct bytes copy = arena_copy(line->arena, bytes_of(grants, token->grants_count * sizeof(*grants)));
     token->grants = (const struct token_grant *)(const void *)copy.data;
     return OK;
 }
 
+/* Parses "sha256:" and 64 hexadecimal digits into token->hash. */
 static enum err parse_hash(struct token_line *line, struct bytes text, struct token *token)
 {
     size_t name_len = strlen(HASH_NAME);
@@ -217,6 +232,7 @@ static enum err parse_hash(struct token_line *line, struct bytes text, struct to
     if (text.len != name_len + 2 * (size_t)TOKEN_HASH_BYTES)
         return refuse(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - name_len,
                       2 * TOKEN_HASH_BYTES);
+
     for (size_t i = 0; i < TOKEN_HASH_BYTES; i++) {
         int high = number_hex_digit(text.data[name_len + 2 * i]);
         int low = number_hex_digit(text.data[name_len + 2 * i + 1]);
@@ -224,6 +240,7 @@ static enum err parse_hash(struct token_line *line, struct bytes text, struct to
             return refuse(line, "the hash must have only hexadecimal digits");
         token->hash[i] = (uint8_t)(high << 4 | low);
     }
+
     uint8_t empty[TOKEN_HASH_BYTES];
     token_hash(BYTES_NONE, empty);
     if (memcmp(empty, token->hash, sizeof(empty)) == 0)
@@ -260,8 +277,9 @@ static const struct token *find_newest(const struct tokens *tokens, const char *
     return NULL;
 }
 
-/* All secrets of a name share its consumers and jobs. With other roles, one of them could see what it may not read, or
- * be locked out of its work. The order of the roles does not matter. */
+/* Checks that token has the same grants, in any order, as the earlier lines with its name. All secrets of a name
+ * share its consumers and jobs. With other roles, one of them could see what it may not read, or be locked out of
+ * its work. */
 static enum err check_same_grants(const struct tokens *tokens, const struct token_line *line, const struct token *token)
 {
     const struct token *earlier = find_newest(tokens, token->name);
@@ -277,12 +295,14 @@ static enum err check_same_grants(const struct tokens *tokens, const struct toke
                   token->name, earlier->line, token_role_name(differing->role));
 }
 
+/* Parses the rest of a line whose first word was `name`, and adds its token. */
 static enum err add_token(struct tokens *tokens, struct token_line *line, struct bytes name)
 {
     if (tokens->count == TOKENS_MAX)
         return refuse(line, "more than %d tokens", TOKENS_MAX);
     if (!is_name(name))
         return refuse(line, "the name must have 1 to %d letters, digits or characters of .-_@+", TOKEN_NAME_MAX_BYTES);
+
     struct token *token = &tokens->items[tokens->count];
     *token = (struct token){.name = arena_string(&tokens->arena, name), .line = line->number};
     enum err err = parse_roles(line, take_word(line), token);
@@ -295,16 +315,19 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     if (err != OK)
         return err;
 
+    /* A secret must identify exactly one line. */
     for (uint32_t i = 0; i < tokens->count; i++) {
         const struct token *earlier = &tokens->items[i];
         if (memcmp(earlier->hash, token->hash, sizeof(token->hash)) == 0)
             return refuse(line, "'%s' has the same secret as '%s' in line %u", token->name, earlier->name,
                           earlier->line);
     }
+
     tokens->count++;
     return OK;
 }
 
+/* Parses all lines of text. Empty lines and comments are skipped. */
 static enum err parse_all(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
     while (text.len > 0) {
@@ -312,12 +335,15 @@ static enum err parse_all(struct tokens *tokens, struct token_line *line, struct
         size_t len = end == NULL ? text.len : (size_t)(end - text.data);
         line->number++;
         line->rest = bytes_of(text.data, len);
+
         struct bytes name = take_word(line);
         enum err err = name.len > 0 ? add_token(tokens, line, name) : OK;
         if (err != OK)
             return err;
+
         text = end == NULL ? BYTES_NONE : bytes_of(end + 1, text.len - len - 1);
     }
+
     if (tokens->count == 0)
         return why_set(line->why, ERR_BAD_CONFIG,
                        "%s has no tokens, so every request would be refused; 'lethed token' creates one", line->path);
@@ -329,12 +355,14 @@ enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_t
     struct tokens *tokens = alloc_zero(sizeof(*tokens));
     arena_init(&tokens->arena);
     tokens->items = arena_zero(&tokens->arena, TOKENS_MAX * sizeof(*tokens->items));
+
     struct token_line line = {.path = path, .arena = &tokens->arena, .why = why};
     enum err err = parse_all(tokens, &line, text);
     if (err != OK) {
         tokens_free(tokens);
         return err;
     }
+
     *ret_tokens = tokens;
     return OK;
 }
@@ -392,12 +420,14 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
         if (token.data[i] <= ' ' || token.data[i] >= 0x7f)
             return why_set(why, ERR_BAD_PARAMETER,
                            "the token must consist of printable ASCII characters without spaces");
+
     size_t start = line->len;
     token_hash(token, hash);
     buf_printf(line, "%s %s " HASH_NAME, name, roles);
     for (size_t i = 0; i < sizeof(hash); i++)
         buf_printf(line, "%02x", hash[i]);
     buf_append_string(line, "\n");
+
     /* Parse the line, so that it follows the same rules as the file. */
     struct tokens *tokens = NULL;
     enum err err = tokens_parse("the line", bytes_of(line->data + start, line->len - start), &tokens, why);
@@ -416,6 +446,8 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
     char token[TOKEN_TEXT_SIZE];
     int len = snprintf(token, sizeof(token), "lethe_");
     random_fill(random, sizeof(random));
+
+    /* Append the random bytes in base 32, five bits for each character. */
     static const char alphabet[] = "0123456789abcdefghjkmnpqrstvwxyz";
     unsigned bits = 0, held = 0;
     for (size_t i = 0; i < sizeof(random) || held > 0;) {
@@ -429,6 +461,7 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
         bits &= (1u << held) - 1;
     }
     token[len] = '\0';
+
     enum err err = token_make_line(name, roles, bytes_of_string(token), line, why);
     if (err == OK)
         memcpy(ret_token, token, (size_t)len + 1);
@@ -443,6 +476,7 @@ enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char
     enum err err = tokens_parse(path, text, &tokens, why);
     if (err != OK)
         return err;
+
     const struct token *newest = find_newest(tokens, name);
     unsigned newest_line = newest == NULL ? 0 : newest->line;
     tokens_free(tokens);

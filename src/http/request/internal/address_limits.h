@@ -15,7 +15,7 @@
 struct sockaddr;
 
 struct address_key {
-    uint8_t bytes[9]; /* the address family, then the address or its first half */
+    uint8_t bytes[9]; /* 4 or 6, then the IPv4 address or the first half of the IPv6 address */
 };
 
 /* The usage of one client address. Exists as long as a connection refers to it. */

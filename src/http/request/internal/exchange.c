@@ -29,21 +29,26 @@ void exchange_done(struct exchange *ex)
 void exchange_begin(struct exchange *ex, const char *target)
 {
     assert(ex->open_calls == 0);
+
+    /* Reset all fields before req.arena. The arena and the buffers keep their memory for this request. */
     memset(ex, 0, offsetof(struct exchange, req.arena));
     list_init(&ex->wake_link);
     ex->req.started_us = clock_mono_us();
+
     arena_clear(&ex->req.arena);
     buf_clear(&ex->body_buf);
     buf_clear(&ex->req.out);
     ex->req.target = arena_copy(&ex->req.arena, bytes_of_string(target));
 }
 
+/* Frees a buffer that is too large to keep for the next request. */
 static void shrink(struct buf *buf)
 {
     if (buf->capacity > HTTP_KEPT_BYTES)
         buf_done(buf);
 }
 
+/* An item in the list of answers that other nodes have sent for a request. */
 struct kept {
     struct kept *next;
     struct blob *blob; /* owned */
@@ -77,6 +82,8 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call)
     call->answer = NULL;
 }
 
+/* Returns whether the call is a successful READ whose queries must still be run on this node's store, because no
+ * other node has answered them. */
 static bool reads_here(const struct node_call *call)
 {
     return call->kind == NODE_CALL_READ && call->err == OK && call->answer == NULL && call->read.queries_count > 0;
@@ -87,9 +94,13 @@ void exchange_read_ahead(struct exchange *ex)
     struct request *req = &ex->req;
     for (uint32_t i = 0; i < req->calls_count; i++)
         ex->needs_disk |= reads_here(&req->calls[i]);
+
+    /* The event loop tries only the few queries of a single call. */
     uint32_t count = req->call.read.queries_count;
     if (!ex->needs_disk || req->is_long || req->calls != &req->call || count > EXCHANGE_ANSWERS_MAX)
         return;
+
+    /* If any row is not in memory, give up: needs_disk stays set, and a disk-read thread runs all queries. */
     struct local_answer *all = arena_alloc(&req->arena, count * sizeof(*all));
     for (uint32_t i = 0; i < count; i++) {
         all[i].why.err = OK;
@@ -98,6 +109,7 @@ void exchange_read_ahead(struct exchange *ex)
         if (all[i].err == ERR_WOULD_WAIT)
             return;
     }
+
     ex->answers = all;
     ex->needs_disk = false;
 }
@@ -132,6 +144,8 @@ void exchange_forget(struct exchange *ex)
     ex->reserved_bytes = 0;
     if (ex->req.arena.used <= HTTP_KEPT_BYTES)
         return;
+
+    /* The arena is large. Replace it by a new one that has only the strings for the access log and the audit log. */
     struct arena before = ex->req.arena;
     arena_init(&ex->req.arena);
     ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
@@ -150,8 +164,11 @@ static void uncount_reader(struct exchange *ex)
 
 bool exchange_count_reader(struct exchange *ex)
 {
+    /* Readers must leave some connections for other requests. */
     uint32_t limit = atomic_load(&ex->req.http->connection_limit);
     uint32_t max = limit - MIN(limit / 2, HTTP_OTHER_CONNECTIONS);
+
+    /* Count first and undo it on failure, so that two threads cannot both take the last place. */
     bool is_below_limit = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
     if (atomic_fetch_add(&ex->address->readers, 1) < address_share(max) && is_below_limit)
         return true;
@@ -164,12 +181,14 @@ void exchange_end(struct exchange *ex)
     if (ex->req.on_end != NULL)
         ex->req.on_end(&ex->req);
     ex->req.on_end = NULL;
+
     shrink(&ex->body_buf);
     shrink(&ex->req.out);
     exchange_end_part(ex);
     free_kept(ex);
     if (ex->req.arena.used > HTTP_KEPT_BYTES)
         arena_done(&ex->req.arena);
+
     ex->stage = REQUEST_NEW;
     if (ex->req.is_reader)
         uncount_reader(ex);

@@ -15,12 +15,12 @@ enum { EXCHANGE_MAGIC = 0x52455121 };
 enum { MAIL_ANSWERED, MAIL_WORKED, MAIL_ACCEPTED };
 
 enum request_stage {
-    REQUEST_NEW,
-    REQUEST_BODY,
-    REQUEST_DISCARD,
-    REQUEST_WAITING,
-    REQUEST_AWAY, /* its handler runs, or has run, on another thread than the event loop */
-    REQUEST_REPLIED
+    REQUEST_NEW,     /* its head has not been checked yet */
+    REQUEST_BODY,    /* its body is being collected */
+    REQUEST_DISCARD, /* it was refused, and its body is read and thrown away */
+    REQUEST_WAITING, /* a handler waits for calls, for a change or for a time */
+    REQUEST_AWAY,    /* its handler runs, or has run, on another thread than the event loop */
+    REQUEST_REPLIED  /* its reply or stream is being sent */
 };
 
 /* Who has sent a request. This decides which connections and memory it can use. */

@@ -2,13 +2,14 @@
 /* Enforces `http.max_inflight_bytes` (inflight.h) with two atomic sums: one for the server, and one for each client
  * address.
  *
- * The size of a part of a stream is known only when it is written, and many are written at once. So an address can exceed
- * its share. That excess does not count against the other addresses. */
+ * The size of a part of a stream is known only when it is written, and many are written at once. So an address can
+ * exceed its share. That excess does not count against the other addresses. */
 #include "http/request/internal/inflight.h"
 
 #include "http/request/limits.h"
 
-/* Repeats if another thread has changed the address meanwhile, so that no old value stays. */
+/* Recomputes by how much the request's address exceeds its share, and adjusts the server's sum of these excesses.
+ * Repeats if another thread has changed the address's bytes meanwhile, so that no outdated value remains. */
 static void update_excess(struct exchange *ex)
 {
     struct address *address = ex->address;
@@ -32,21 +33,25 @@ static void add_to_shared(struct exchange *ex, uint64_t difference)
 
 void inflight_set(struct exchange *ex, uint64_t bytes)
 {
+    /* The difference may be negative; see add_to_shared. */
     uint64_t difference = bytes - ex->held_bytes;
     if (difference == 0)
         return;
     ex->held_bytes = bytes;
+
     if (ex->caller_kind == CALLER_ANONYMOUS) {
         atomic_fetch_add(&ex->req.http->anonymous_bytes, difference);
         return;
     }
+
     if (ex->caller_kind == CALLER_OPERATOR)
         atomic_fetch_add(&ex->req.http->operator_bytes, difference);
     add_to_shared(ex, difference);
 }
 
-/* Raises the amount that one request contributes to *sum from `held` to `bytes`. Returns false if the sum would exceed
- * max, unless can_be_alone is set and no other request contributes. *ret_others is the amount of all other requests. */
+/* Raises the amount that one request contributes to *sum from `held` to `bytes`, and never lowers it. Returns false
+ * if the sum would exceed max, unless can_be_alone is set and no other request contributes. Sets *ret_others to the
+ * amount of all other requests. */
 static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t held, uint64_t bytes, uint64_t max, bool can_be_alone,
                       uint64_t *ret_others)
 {
@@ -60,6 +65,7 @@ static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t held, uint64_t bytes, 
     return true;
 }
 
+/* Takes memory from the budget of all clients, `http.max_inflight_bytes`. */
 static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t max = HTTP_TUNED(ex->req.http, max_inflight_bytes), others;
@@ -87,10 +93,15 @@ static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *
 static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others, more = MAX(bytes, ex->held_bytes) - ex->held_bytes;
+
+    /* Operators have a budget of their own. Memory from it also counts in the shared sums, but is not subject to
+     * their limits. */
     if (raise_sum(&ex->req.http->operator_bytes, ex->held_bytes, bytes, HTTP_OPERATOR_BYTES, false, &others)) {
         add_to_shared(ex, more);
         return OK;
     }
+
+    /* Beyond that budget, an operator competes with the clients. */
     enum err err = take_shared(ex, bytes, why);
     if (err == OK)
         atomic_fetch_add(&ex->req.http->operator_bytes, more);
@@ -106,6 +117,7 @@ enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why)
         err = take_for_operator(ex, bytes, why);
     else
         err = take_shared(ex, bytes, why);
+
     if (err == OK)
         ex->held_bytes = MAX(bytes, ex->held_bytes);
     return err;

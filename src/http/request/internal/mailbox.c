@@ -43,9 +43,8 @@ void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item)
     while (!atomic_compare_exchange_weak(&mailbox->newest, &newest, item));
 }
 
-/* The producer adds items and then checks whether the owner sleeps. The owner announces its sleep and
- * then checks for items. With sequentially consistent atomics, at least one of them sees the other.
- */
+/* No wake-up can be lost. The producer adds items and then checks whether the owner sleeps. The owner announces its
+ * sleep and then checks for items. With sequentially consistent atomics, at least one of them sees the other. */
 void mailbox_deliver(struct mailbox *mailbox)
 {
     if (!mailbox_is_empty(mailbox) && atomic_exchange(&mailbox->is_asleep, false))
@@ -62,6 +61,8 @@ struct mailbox_item *mailbox_take(struct mailbox *mailbox)
 {
     if (mailbox_is_empty(mailbox))
         return NULL;
+
+    /* The stack has the newest item first, so reverse it. */
     struct mailbox_item *at = atomic_exchange(&mailbox->newest, NULL), *ret = NULL;
     while (at != NULL) {
         struct mailbox_item *older = at->next;
