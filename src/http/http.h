@@ -35,7 +35,7 @@ void http_options_init(struct http_options *options);
 
 /* Starts the server. options and its strings are borrowed for the call, node and config until
  * http_stop. The values must be in the ranges of config/options.h.
- * Errors: ERR_BAD_CONFIG  an address or certificate is invalid, or the tokens cannot be read (why has file:line)
+ * Errors: ERR_BAD_CONFIG  an address or TLS certificate is invalid, or the tokens cannot be read (why has file:line)
  *         ERR_IO          cannot listen on the address; why has the system's reason */
 MUST_USE enum err http_start(const struct http_options *options, struct node *node, struct http **ret_http,
                              struct why *why);
@@ -44,7 +44,7 @@ MUST_USE enum err http_start(const struct http_options *options, struct node *no
  * have read their replies, closes connections that were idle for 200 ms, and frees http. Call this before
  * node_stop. http may be NULL. */
 void http_stop(struct http *http, uint32_t timeout_ms);
-/* Read the tokens, or the certificate and its key, again. After an error, the old ones stay in use.
+/* These read the tokens file, or the TLS certificate and its key, again. After an error, the old ones stay in use.
  * Errors: as tokens_load and tls_open */
 MUST_USE enum err http_reload_tokens(struct http *http, struct why *why);
 MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
@@ -54,8 +54,9 @@ void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
  * previous values are no longer used. */
 void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count);
-/* /readyz?maintenance=1 waits until the caller has checked that this node could start again. The first function returns
- * whether a request waits for that. If so, check it, and give the result to the second; result->err is OK if it could. */
+/* A request for /readyz?maintenance=1 waits until the caller has checked that this node could start again. The first
+ * function returns whether any request waits for that. If so, make the check, and pass its result to the second
+ * function; result->err is OK if the node could start. */
 bool http_begin_restart_check(struct http *http);
 void http_end_restart_check(struct http *http, const struct why *result);
 /* Returns the address in use, like "127.0.0.1:5001". Valid as long as http. */

@@ -25,12 +25,14 @@ void acceptor_release(struct loop *loop, const struct place *place)
     places_leave(loop->http, place);
 }
 
+/* Adds a listener to the loop's epoll descriptor, or removes it. */
 static void watch_listener(struct loop *loop, int index, bool watch)
 {
     struct listen_socket *listener = &loop->http->listeners[index];
     struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_LISTENER + (uint64_t)index};
     if (listener->fd < 0 || listener->is_watched == watch)
         return;
+
     if (epoll_ctl(loop->poll_fd, watch ? EPOLL_CTL_ADD : EPOLL_CTL_DEL, listener->fd, &event) != 0)
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot watch a listening socket", "detail=%s", strerror(errno));
     else
@@ -51,6 +53,7 @@ static bool can_accept(struct http *http, int index)
     struct listen_socket *listener = &http->listeners[index];
     if (!places_lobby_is_full(http, index))
         return true;
+
     atomic_store(&listener->is_full, true);
     if (places_lobby_is_full(http, index))
         return false;
@@ -58,8 +61,8 @@ static bool can_accept(struct http *http, int index)
     return true;
 }
 
-/* Returns the loop with the fewest connections. If is_crowded, returns the loop with the most idle connections
- * instead, so that it can close one. */
+/* Returns the loop with the fewest connections. If is_crowded (the new connection is in the lobby), returns the loop
+ * with the most idle connections instead, so that it can close one to make room. */
 static struct loop *choose_loop(struct http *http, bool is_crowded)
 {
     struct loop *ret = &http->loops[0];
@@ -76,12 +79,16 @@ static struct loop *choose_loop(struct http *http, bool is_crowded)
 static bool accept_failed(struct loop *loop, int fault)
 {
     struct http *http = loop->http;
+
+    /* The system is short of descriptors or memory. The listener would stay readable, so stop watching it for a
+     * moment. */
     if (fault == EMFILE || fault == ENFILE || fault == ENOBUFS || fault == ENOMEM) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot accept connections, retrying shortly",
                   "detail=%s connections=%u", strerror(fault), http->shared.connections_count);
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
         watch_listeners(loop, false);
     }
+
     /* These errors concern only one client, or none. */
     return fault == ECONNABORTED || fault == EINTR || fault == EPROTO;
 }
@@ -102,6 +109,8 @@ static void limit_unacknowledged(const struct http *http, int fd)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &time_ms, sizeof(time_ms));
 }
 
+/* Accepts one connection on the listener with this index, and passes it to a loop. Returns whether the caller should
+ * try to accept another. */
 static bool accept_one(struct loop *loop, int index)
 {
     struct http *http = loop->http;
@@ -114,13 +123,17 @@ static bool accept_one(struct loop *loop, int index)
         free(accepted);
         return accept_failed(loop, fault);
     }
+
     limit_unsent(accepted->fd);
     limit_unacknowledged(http, accepted->fd);
+
+    /* Count the connection before it is passed on, so that the next one already sees it in the limits. */
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
     accepted->place = places_enter(http, index, address_limits_add(&http->address_limits, key));
     atomic_fetch_add(&http->shared.connections_count, 1);
     struct loop *target = choose_loop(http, accepted->place.kind == PLACE_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
+
     if (target == loop)
         connection_add(loop, accepted);
     else
@@ -159,6 +172,7 @@ void acceptor_update(struct loop *loop)
         atomic_store(&http->has_closed_listeners, true);
         return;
     }
+
     for (int i = 0; i < LISTENERS; i++) {
         if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && can_accept(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);

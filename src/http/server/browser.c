@@ -22,6 +22,7 @@ static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
     size_t len = strcspn(authority, ":/");
     if (authority[0] == '[' || len >= HOST_NAME_SIZE)
         return false;
+
     if (len > 0 && authority[len - 1] == '.')
         len--;
     memcpy(ret_name, authority, len);
@@ -29,6 +30,7 @@ static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
     return inet_pton(AF_INET, ret_name, &address) != 1;
 }
 
+/* Returns whether authority, "host:port", has this host name. */
 static bool has_name(const char *authority, const char *name)
 {
     char other[HOST_NAME_SIZE];
@@ -47,6 +49,7 @@ static bool is_member(const struct http *http, const char *name)
     return ret;
 }
 
+/* Returns whether name is the host of an allowed origin (`http.cors_origins`). The origin "*" allows every name. */
 static bool is_origin(const struct cors *cors, const char *name)
 {
     for (uint32_t i = 0; i < cors->count; i++) {
@@ -66,16 +69,20 @@ static bool is_known_host(const struct http *http, const char *host)
         return true;
     if (strlen(host) >= HOST_NAME_SIZE)
         return false;
+
     return !name_of(host, name) ||
            (strchr(name, '.') == NULL || has_name(http->address, name) || has_name(http->admin_address, name) ||
             is_origin(&http->cors, name) || is_member(http, name));
 }
 
+/* Returns false if a browser has sent the request for a page of another origin. Sec-Fetch-Site says so directly.
+ * Without that header, Origin must match Host. */
 static bool is_same_origin(const struct request_headers *headers)
 {
     if (headers->fetch_site != NULL)
         return strcmp(headers->fetch_site, "same-origin") == 0 ||
                strcmp(headers->fetch_site, "none") == 0; /* none: the user entered the address */
+
     if (headers->origin == NULL)
         return true; /* not a browser */
     const char *authority = strstr(headers->origin, "://");
@@ -87,11 +94,13 @@ enum err browser_check(const struct http *http, const struct request *req, struc
     const struct request_headers *headers = &req->headers;
     if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
+
     if (!is_known_host(http, headers->host))
         return why_set(why, ERR_FORBIDDEN,
                        "the host name '%.100s' is unknown; use an IP address, or add the name to "
                        "'http.cors_origins', as in http://%.100s",
                        headers->host, headers->host);
+
     if (strcmp(req->route->method, "GET") == 0 || is_same_origin(headers) || cors_allows(&http->cors, req))
         return OK;
     return why_set(why, ERR_FORBIDDEN,

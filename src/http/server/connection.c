@@ -24,6 +24,7 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
     uint64_t least_per_s = places_are_full(connection->loop->http, connection->exchange.listener)
                                ? HTTP_MIN_BYTES_PER_S_FULL
                                : HTTP_MIN_BYTES_PER_S;
+
     uint64_t later_ms = connection->deadline_ms + bytes * 1000 / least_per_s;
     connection->deadline_ms = connection->deadline_ms == 0 || later_ms > last_ms ? last_ms : later_ms;
 }
@@ -63,6 +64,7 @@ static void disconnect(struct connection *connection)
     connection->deadline_ms = 0;
     if (connection->is_closing)
         return;
+
     connection->is_closing = true;
     acceptor_release(connection->loop, &connection->place);
     shutdown(connection->fd, SHUT_RDWR);
@@ -72,6 +74,8 @@ void connection_evict_idle(struct loop *loop)
 {
     LIST_EACH (item, &loop->idle) {
         struct connection *connection = CONTAINER_OF(item, struct connection, idle_link);
+
+        /* The list begins with the longest idle connection, so all later ones are too recent as well. */
         if (loop->now_ms < connection->idle_since_ms + HTTP_MIN_IDLE_MS)
             return;
         if (places_are_exceeded(loop->http, &connection->place))
@@ -79,7 +83,8 @@ void connection_evict_idle(struct loop *loop)
     }
 }
 
-/* Gives a connection in the lobby the place of the longest idle one, if there is one that it can have. */
+/* Makes room for a connection in the lobby: closes the longest idle connection whose place it can use, and gives it
+ * that place. Returns false if there is none. */
 static bool replace_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
@@ -106,6 +111,8 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
 {
     struct http *http = connection->loop->http;
     const struct exchange *ex = &connection->exchange;
+
+    /* Try a free place of a client, then one of an operator, then the place of an idle connection. */
     bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
     if (!has_place && request_is_health_check(&ex->req))
         return OK;
@@ -115,6 +122,7 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
         remove_from_lobby(connection);
         return OK;
     }
+
     count_refusal(connection);
     if (places_are_full(http, ex->listener))
         return why_set(why, ERR_BUSY, "all connections are in use; retry later");
@@ -146,9 +154,12 @@ void connection_trim_lobbies(struct loop *loop)
     if (loop->now_ms < loop->next_trim_ms)
         return;
     loop->next_trim_ms = 0;
+
     for (int i = 0; i < LISTENERS; i++) {
         while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
+
+            /* A new connection gets some time to send its head. Come back when that is over. */
             uint64_t due_ms = connection->idle_since_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
                 loop->next_trim_ms = loop->next_trim_ms == 0 ? due_ms : MIN(loop->next_trim_ms, due_ms);
@@ -160,6 +171,7 @@ void connection_trim_lobbies(struct loop *loop)
     }
 }
 
+/* Closes the connection of a waiting reader whose client has disconnected, and ends its wait. */
 static void end_abandoned(struct connection *connection)
 {
     disconnect(connection);
@@ -176,6 +188,8 @@ void connection_watch_client(struct connection *connection)
         connection->is_watched = epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
 }
 
+/* Handles the disconnects that hangups_fd reports. A reader that is not waiting now is closed at its next wait, by
+ * connection_watch_client. */
 static void close_abandoned(struct loop *loop)
 {
     struct epoll_event events[128];
@@ -192,6 +206,7 @@ static void close_abandoned(struct loop *loop)
 void connection_close_late(struct loop *loop)
 {
     close_abandoned(loop);
+
     for (struct list *item = loop->connections.next; item != &loop->connections; item = item->next) {
         struct connection *connection = CONTAINER_OF(item, struct connection, link);
         if (connection->deadline_ms == 0 || loop->now_ms < connection->deadline_ms)
@@ -225,12 +240,15 @@ void connection_forget(struct loop *loop, struct accepted *accepted)
     free(accepted);
 }
 
+/* Creates the state for a connection that the library has started, and stores it in *socket_context. */
 static void open_connection(struct loop *loop, struct MHD_Connection *handle, void **socket_context)
 {
     struct connection *connection = alloc_zero(sizeof(*connection));
     connection->magic = CONNECTION_MAGIC;
     connection->loop = loop;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+
+    /* Take over what the acceptor has assigned to this socket. */
     struct accepted *accepted = take_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->place.address;
@@ -238,6 +256,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->place = accepted->place;
     connection->daemon = accepted->daemon;
     free(accepted);
+
     listen_print_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
                         connection->remote);
     connection->handle = handle;
@@ -245,6 +264,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->exchange.mailbox = &loop->mailbox;
     connection->exchange.turn_ms = &loop->now_ms;
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
+
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
     list_init(&connection->lobby_link);
@@ -254,6 +274,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
         list_append(&loop->lobbies[connection->place.listener].connections, &connection->lobby_link);
         loop->lobbies[connection->place.listener].count++;
     }
+
     *socket_context = connection;
 }
 
@@ -265,19 +286,26 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
         open_connection(loop, handle, socket_context);
         return;
     }
+
+    /* The library has closed the connection. */
     struct connection *connection;
     CAST_OBJ(connection, *socket_context, CONNECTION_MAGIC);
     *socket_context = NULL;
+
     connection_end_idle(connection);
     remove_from_lobby(connection);
     list_remove(&connection->link);
     connection->daemon->connections_count--;
     if (connection->is_watched) /* can fail only for a closed socket, which epoll has removed already */
         (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
+
     exchange_done(&connection->exchange);
+
+    /* If is_closing is set, disconnect has already released the place. */
     if (!connection->is_closing)
         acceptor_release(loop, &connection->place);
     address_limits_release(&loop->http->address_limits, connection->exchange.address);
+
     connection->magic = 0;
     free(connection);
 }
@@ -289,9 +317,11 @@ void connection_add(struct loop *loop, struct accepted *accepted)
     accepted->daemon = daemon_choose(loop);
     accepted->daemon->connections_count++;
     daemon_schedule(accepted->daemon);
+
     struct accepted copy = *accepted; /* open_connection frees accepted */
     connection_forget(loop, take_opening(loop, copy.fd));
     list_append(&loop->opening, &accepted->link);
+
     if (MHD_add_connection(copy.daemon->handle, copy.fd, (struct sockaddr *)&copy.address, copy.address_len) !=
         MHD_YES) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s", strerror(errno));

@@ -59,16 +59,20 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
         return 0;
     if (!cors->is_any) /* Every reply needs Vary, so that a cache does not serve it to another origin. */
         ret[count++] = (struct cors_header){"Vary", "Origin"};
+
     const char *origin = allowed(cors, req);
     if (origin == NULL)
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
+
+    /* Before some cross-origin requests, a browser asks with OPTIONS what it may send (a "preflight"). */
     bool is_preflight =
         req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL && req->headers.asks_method;
     if (!is_preflight) {
         ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed};
         return count;
     }
+
     ret[count++] = (struct cors_header){"Access-Control-Allow-Methods", exchange_of(req)->allow};
     ret[count++] = (struct cors_header){"Access-Control-Allow-Headers", taken};
     ret[count++] = (struct cors_header){"Access-Control-Max-Age", "600"};

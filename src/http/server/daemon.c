@@ -45,6 +45,8 @@ static struct MHD_Daemon *new_daemon(struct loop *loop)
         TLS_PRIORITIES, MHD_OPTION_END);
 }
 
+/* Registers the epoll descriptor of a new daemon with its loop: the first daemon in poll_fd, the others in
+ * daemons_fd. Returns false if that fails. */
 static bool watch_daemon(struct daemon *daemon)
 {
     struct loop *loop = daemon->loop;
@@ -73,6 +75,7 @@ enum err daemon_start(struct loop *loop, struct why *why)
         free_daemon(daemon);
         return err;
     }
+
     list_append(&loop->daemons, &daemon->link);
     return OK;
 }
@@ -92,6 +95,7 @@ struct daemon *daemon_choose(struct loop *loop)
         if (daemon->connections_count < HTTP_DAEMON_CONNECTIONS)
             return daemon;
     }
+
     if (daemon_start(loop, &why) != OK) /* after an error, the last daemon takes the connection anyway */
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add an instance of the HTTP library", "why=%s",
                   LOG_QUOTED(why.text));
@@ -114,18 +118,25 @@ void daemons_schedule_ready(struct loop *loop)
 
 void daemons_run(struct loop *loop)
 {
+    /* A loop's only daemon runs in every turn. */
     if (loop->daemons.next == loop->daemons.previous)
         daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
     if (list_is_empty(&loop->busy_daemons))
         return;
+
+    /* Run only the daemons that are scheduled now. One that is scheduled again goes behind `last`, and runs in the
+     * next turn. */
     struct list *last = loop->busy_daemons.previous;
     for (struct list *item = NULL; item != last;) {
         item = loop->busy_daemons.next;
         struct daemon *daemon = CONTAINER_OF(item, struct daemon, busy_link);
         MHD_UNSIGNED_LONG_LONG timeout = 0;
         list_remove(item);
+
         if (MHD_run(daemon->handle) != MHD_YES)
             log_every(1000, LOG_LEVEL_ERROR, "http", "the HTTP library reports an error");
+
+        /* A timeout of 0 means that the daemon has more work at once. */
         if (MHD_get_timeout(daemon->handle, &timeout) == MHD_YES && timeout == 0)
             daemon_schedule(daemon);
     }

@@ -34,8 +34,11 @@ void *exchange_on_target(void *cls, const char *target, struct MHD_Connection *h
     struct loop *loop = cls;
     struct connection *connection = connection_of(handle);
     uint64_t header_end_ms = loop->now_ms + loop->http->shared.options.header_timeout_ms;
+
     atomic_fetch_add_explicit(&loop->requests, 1, memory_order_relaxed);
     exchange_begin(&connection->exchange, target);
+
+    /* The connection had its idle timeout so far. From here on, the headers must arrive within their own limit. */
     if (connection->deadline_ms > header_end_ms)
         connection->deadline_ms = header_end_ms;
     return &connection->exchange;
@@ -48,10 +51,12 @@ size_t exchange_leave_escapes(void *cls, struct MHD_Connection *handle, char *te
     return strlen(text);
 }
 
+/* Adds a finished request to the metrics of its loop. */
 static void count_request(struct loop *loop, const struct request *req, uint64_t now_us)
 {
     if (req->status == 0)
         return; /* the client disconnected before the reply */
+
     struct http_stats *stats = loop->stats;
     uint8_t at = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
     stats_add(&stats->routes[at].by_class[req->status / 100 - 1], 1);
@@ -59,7 +64,7 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
     stats_add(&stats->forbidden, req->status == 403);
-    /* A reader waits as long as the client wants. */
+    /* The latency of a reader (a long poll or a stream) is not measured: it waits as long as the client wants. */
     if (req->route != NULL && req->route->operation != STATS_OTHER && !req->is_reader)
         stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
 }
@@ -75,16 +80,20 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
         return;
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
+
     if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL) /* the client has disconnected */
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
+
     const char *remote = connection_with(ex)->remote;
     uint64_t now_us = clock_mono_us();
     access_audit(&ex->req, remote);
     access_log(&ex->req, remote, now_us);
+
     inflight_set(ex, 0);
     count_request(loop, &ex->req, now_us);
     exchange_end(ex);
+
     if (!connection_with(ex)->is_closing) {
         connection_set_deadline(ex, loop->http->shared.options.idle_timeout_ms);
         connection_become_idle(connection_with(ex));
@@ -101,20 +110,26 @@ static void note_leader(struct request *req)
             req->leader = req->calls[i].leader;
 }
 
+/* Runs a handler, on this event loop or on a worker thread. Then queues its reply, or suspends the connection for
+ * the wait that the handler has asked for. */
 static enum MHD_Result run(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0);
     ex->waits = false;
+
+    /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
     if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
         ex->next = handler;
         ex->stage = REQUEST_AWAY;
         suspend_for_worker(ex);
         return MHD_YES;
     }
+
     handler(&ex->req);
     ex->answers = NULL;
     if (!ex->waits)
         return response_queue(ex);
+
     MHD_suspend_connection(connection_with(ex)->handle);
     suspend_wait(ex);
     return MHD_YES;
@@ -131,13 +146,15 @@ static void options_run(struct request *req)
     reply_send(req, 204, MEDIA_NONE);
 }
 
+/* The handler of a request that the server refuses; req->early says why. */
 static void refuse_run(struct request *req)
 {
     reply_problem(req, req->early, &req->early_why);
 }
 
-/* A node without tokens cannot tell its callers apart, so there the request decides: it is an operator's if the role
- * `admin` or `metrics` would allow it, and it does not ask to wait. */
+/* Returns who has sent the request, by the roles of its token. A node without tokens cannot tell its callers apart,
+ * so there the request decides: it is an operator's if the role `admin` or `metrics` would allow it, and it does not
+ * ask to wait. */
 static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
@@ -149,13 +166,14 @@ static enum caller_kind classify_caller(struct request *req)
         if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))
             return CALLER_CLIENT;
     }
+
     if (roles == 0)
         return CALLER_ANONYMOUS;
     return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
 }
 
-/* Returns whether the request is refused at once if its caller has no memory left. Anonymous requests have no body, and
- * most of their replies are static, so only those that wait are. */
+/* Returns whether the request must be refused at once if its caller has no memory left. Anonymous requests have no
+ * body, and most of their replies are static. So of these, only the ones that wait are refused: /readyz?maintenance. */
 static bool needs_memory(const struct exchange *ex)
 {
     if (request_is_health_check(&ex->req))
@@ -163,11 +181,13 @@ static bool needs_memory(const struct exchange *ex)
     return ex->caller_kind != CALLER_ANONYMOUS || request_is_always_served(&ex->req);
 }
 
+/* Checks a request whose headers have arrived, and decides whether its body is collected or discarded. */
 static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
 {
     if (connection_with(ex)->is_closing)
         return MHD_NO; /* the client could not receive the reply */
     connection_end_idle(connection_with(ex));
+
     enum err err = head_read(ex, method, version, &ex->req.early_why);
     ex->must_close |= err != OK;
     request_set_id(&ex->req);
@@ -177,10 +197,12 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         request_find_route(&ex->req, method, NULL); /* only for the format of the error */
     if (err == OK)
         err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
+
     ex->caller_kind = classify_caller(&ex->req);
     if (err == OK && connection_with(ex)->place.kind == PLACE_LOBBY)
         err = connection_leave_lobby(connection_with(ex), &ex->req.early_why);
     ex->must_close |= connection_with(ex)->place.kind != PLACE_CLIENT; /* other places are for one request */
+
     if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
         err = why_set(&ex->req.early_why, ERR_STOPPING, "the server is stopping");
     /* Refuse the request before its body is read, while that is still cheap. */
@@ -189,11 +211,15 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         err = why_set(&ex->req.early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
     if (err == OK && needs_memory(ex))
         err = inflight_take(ex, 0, &ex->req.early_why);
+
     ex->req.early = err;
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
     bool has_body = ex->req.headers.is_chunked || ex->req.headers.content_length > 0;
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
+
+    /* A refused request normally gets its reply after its body was discarded. Reply at once if the connection closes
+     * anyway, if the client waits for "100 Continue", or if the body is too large to discard. */
     if (err != OK && (ex->must_close || (has_body && (ex->req.headers.expects_continue ||
                                                       ex->req.headers.content_length > ex->max_discarded_bytes)))) {
         ex->must_close = true;
@@ -202,6 +228,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     return MHD_YES;
 }
 
+/* Refuses the request with err while its body arrives. Frees what was collected; the rest will be discarded. */
 static void discard_body(struct exchange *ex, enum err err)
 {
     ex->req.early = err;
@@ -230,17 +257,21 @@ static void pause_body(struct exchange *ex, size_t len)
     if (ex->received_bytes / BODY_STEP_BYTES == (ex->received_bytes - len) / BODY_STEP_BYTES ||
         ex->received_bytes == ex->req.headers.content_length)
         return;
+
     MHD_suspend_connection(connection_with(ex)->handle);
     ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* loop->now_ms may be so old that the pause would already be over */
     list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
 
+/* Handles the next len bytes of the body. Returns MHD_NO, which closes the connection, if there is too much to
+ * discard. */
 static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len)
 {
     uint64_t max = HTTP_TUNED(ex->req.http, max_body_bytes);
     ex->received_bytes += len;
     stats_add(&loop_of(ex)->stats->received_bytes, len);
     connection_extend_deadline(ex, len, ex->req.http->options.body_timeout_ms);
+
     if (ex->stage == REQUEST_BODY) {
         enum err err = OK;
         if (ex->received_bytes > max)
@@ -256,19 +287,24 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
             discard_body(ex, err);
         }
     }
+
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
     pause_body(ex, len);
     return MHD_YES;
 }
 
+/* Runs the first handler of a request whose body is complete. */
 static enum MHD_Result on_body_end(struct exchange *ex)
 {
     ex->req.timed_from_ms = loop_of(ex)->now_ms;
     if (ex->stage == REQUEST_DISCARD)
         return run(ex, refuse_run);
+
+    /* Only OPTIONS passes the checks of the head without a route. */
     if (ex->req.route == NULL)
         return run(ex, options_run);
+
     ex->req.early = request_read_body(&ex->req, &ex->req.early_why);
     return run(ex, ex->req.early == OK ? ex->req.route->run : refuse_run);
 }
@@ -285,6 +321,8 @@ static bool can_continue(struct exchange *ex)
     return ex->req.early == OK;
 }
 
+/* The library calls this when the head has arrived, for each piece of the body, at the end of the body, and each
+ * time that the connection is resumed. */
 enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, const char *url, const char *method,
                                     const char *version, const char *data, size_t *data_len, void **request_context)
 {
@@ -293,6 +331,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
     (void)handle;
     (void)url;
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
+
     switch (ex->stage) {
     case REQUEST_NEW:
         return on_head(ex, method, version);
@@ -313,7 +352,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
             return run(ex, refuse_run);
         exchange_read_ahead(ex);
         return run(ex, ex->next);
-    case REQUEST_AWAY:
+    case REQUEST_AWAY: /* a worker has run the last handler, so the reply is ready */
         return response_queue(ex);
     case REQUEST_REPLIED:
         break;

@@ -19,8 +19,10 @@
 #include "http/server/server.h"
 #include "text/number.h"
 
+/* Sizes in bytes of the separators in a head. */
 enum { BLANK = 1, COLON = 1, LINE_END = 2 };
 
+/* What on_header has found in the header lines so far. */
 struct head_scan {
     struct exchange *ex;
     size_t usual_size; /* size of the lines so far in the usual form */
@@ -63,8 +65,10 @@ static void keep_content_header(struct request_headers *headers, const char *nam
         headers->content_encoding = value;
 }
 
+/* Stores a header in `headers`, if the server uses it. */
 static void keep_header(struct request_headers *headers, const char *name, const char *value)
 {
+    /* Switch on the first letter in lower case, so that each name is compared with only a few others. */
     switch (name[0] | 0x20) {
     case 'a':
         if (strcasecmp(name, "Accept") == 0)
@@ -144,6 +148,7 @@ static bool has_control(const char *text, size_t len)
     return false;
 }
 
+/* Returns whether name begins with `start`, ignoring case, and is longer. */
 static bool extends(const char *name, const char *start)
 {
     return strncasecmp(name, start, strlen(start)) == 0 && name[strlen(start)] != '\0';
@@ -168,6 +173,7 @@ static const char *trim(struct exchange *ex, const char *name, const char *value
     return arena_string(&ex->req.arena, bytes_of(value, kept));
 }
 
+/* Callback of the library for each header line. Checks the line, and stores the header. */
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name, size_t name_len,
                                  const char *value, size_t value_len)
 {
@@ -178,13 +184,17 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
         head->is_malformed = true;
         return MHD_NO; /* ends the iteration */
     }
+
+    /* Keep track of the addresses and the size for check_size. */
     head->has_gap |= (uintptr_t)name != head->next;
     head->next = (uintptr_t)value + value_len + LINE_END;
     head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
+
     keep_header(&head->ex->req.headers, name, trim(head->ex, name, value, value_len));
     return MHD_YES;
 }
 
+/* Returns whether the target is free of blanks and control characters. */
 static bool is_good_target(struct bytes target)
 {
     for (size_t i = 0; i < target.len; i++)
@@ -203,7 +213,10 @@ static enum err check_size(const struct head_scan *head, const char *method, str
         MHD_get_connection_info(connection_with(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     size_t size = info == NULL ? SIZE_MAX : info->header_size;
     size_t usual_size = head->usual_size + LINE_END;
+
+    /* The head begins at `method`, and must end with one empty line after the last header. */
     bool has_gap = head->has_gap || head->next + LINE_END - (uintptr_t)method != size;
+
     head->ex->must_close |= has_gap || size != usual_size;
     if ((has_gap || size > usual_size) && strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
         return why_set(why, ERR_BAD_REQUEST,
@@ -232,11 +245,13 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
         .ex = ex, .usual_size = first_line + LINE_END, .next = (uintptr_t)method + first_line + LINE_END};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
+
     MHD_get_connection_values_n(connection_with(ex)->handle, MHD_HEADER_KIND, on_header, &head);
     if (head.is_malformed)
         return why_set(why, ERR_BAD_REQUEST,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
+
     bool is_old = strcmp(version, "HTTP/1.0") == 0;
     /* Close after a chunked body: only the library sees the chunk headers, and every version accepts invalid ones. */
     ex->must_close |= ex->req.headers.is_chunked;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks of a request's head that libmicrohttpd ("the library") leaves out (RFC 9112). A proxy in front of the server
- * may read a malformed head differently, so that the body of one request becomes the next request ("request
- * smuggling"). Thread: the connection's. */
+/* Reads the head of a request (its request line and headers), and makes the checks of RFC 9112 that libmicrohttpd
+ * ("the library") leaves out. A proxy in front of the server may read a malformed head differently, so that the body
+ * of one request becomes the next request ("request smuggling"). Thread: the connection's. */
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
 

@@ -45,6 +45,7 @@ static void wake_all(struct http *http)
 /* Joins all threads and frees everything. */
 static void end(struct http *http)
 {
+    /* Stop the threads first, because they use everything below. */
     node_set_listener(http->shared.node, NULL, NULL);
     atomic_store(&http->must_end, true);
     wake_all(http);
@@ -52,6 +53,7 @@ static void end(struct http *http)
         thread_join(&http->loops[i].thread);
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
+
     for (int i = 0; i < LISTENERS; i++) /* so that places_leave does not wake a closed loop */
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -59,6 +61,7 @@ static void end(struct http *http)
     for (int i = 0; i < LISTENERS; i++)
         if (http->listeners[i].fd >= 0)
             close(http->listeners[i].fd);
+
     free(http->loops);
     free(http->shared.stats);
     access_done(&http->access);
@@ -84,27 +87,34 @@ static void name_stats(struct http *http)
     http->shared.labels[STATS_ROUTES_MAX - 1] = (struct stats_labels){"none", STATS_OTHER};
 }
 
+/* Allocates the server, without sockets or threads. The strings in options are only borrowed, so the copy of the
+ * options must not keep pointers to them. */
 static struct http *new_http(const struct http_options *options, struct node *node)
 {
     struct http *http = alloc_zero(sizeof(*http));
     http->magic = HTTP_MAGIC;
+
     http->shared.options = *options;
     memcpy(http->prefix, options->metrics_prefix, strlen(options->metrics_prefix) + 1);
     http->shared.options.metrics_prefix = http->prefix;
     http->shared.options.listen = http->address;
+
     http->shared.node = node;
     http->shared.access = &http->access;
     http->shared.has_tls = options_has_tls(options);
     http->shared.stats = alloc_zero(options->threads * sizeof(*http->shared.stats));
     name_stats(http);
+
     http->listeners[LISTENER_MAIN].fd = http->listeners[LISTENER_ADMIN].fd = -1;
     http->shared.options.admin_listen = http->admin_address;
     address_limits_init(&http->address_limits);
     mutex_init(&http->shared.config_lock);
     mutex_init(&http->shared.restart_check.lock);
     http_show_config(http, options->config, options->config_count);
+
     worker_init(&http->worker, suspend_work, options->threads);
     worker_init(&http->read_threads, suspend_read, options->threads);
+
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
     http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */
@@ -117,6 +127,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     options_assert(options);
     if (options_has_tls(options) != (options->tls_key != NULL && options->tls_key[0] != '\0'))
         return why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
+
     struct http *http = new_http(options, node);
     atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
     enum err err = access_init(&http->access, options->tokens_file, why);
@@ -124,17 +135,21 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = tls_open(options->tls_certificate, options->tls_key, &http->tls, why);
     if (http->tls != NULL)
         http->shared.certificate_expiry_s = tls_expiry_s(http->tls);
+
     if (err == OK)
         err = listen_open("http.listen", options->listen, &http->listeners[LISTENER_MAIN].fd, http->address, why);
     if (err == OK && options->admin_listen != NULL && options->admin_listen[0] != '\0')
         err = listen_open("http.admin_listen", options->admin_listen, &http->listeners[LISTENER_ADMIN].fd,
                           http->admin_address, why);
+
     if (err == OK)
         http->loops = alloc_zero(options->threads * sizeof(*http->loops));
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {
         http->loops_count++;
         err = loop_open(http, &http->loops[i], why);
     }
+
+    /* The loops start last, because they need the node's notifications and the workers. */
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)
@@ -146,6 +161,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         snprintf(name, sizeof(name), "http-%u", i);
         err = thread_start(&http->loops[i].thread, name, loop_run, &http->loops[i]);
     }
+
     if (err != OK) {
         end(http);
         return err;
@@ -172,6 +188,8 @@ void http_tune(struct http *http, const struct http_options *options)
 {
     options_assert(options);
     atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
+
+    /* CONFIG_TUNE copies each reloadable option from `from` to `to`. */
     struct http_options *to = &http->shared.options;
     const struct http_options *from = options;
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_TUNE, CONFIG_SKIP)
@@ -225,10 +243,14 @@ void http_stop(struct http *http, uint32_t timeout_ms)
 {
     if (http == NULL)
         return;
+
     http->end_ms = clock_mono_ms() + timeout_ms;
     atomic_store(&http->shared.is_stopping, true);
     wake_all(http);
+
+    /* The first loop may still accept clients until it has closed the listeners, so wait for that too. */
     while ((!atomic_load(&http->has_closed_listeners) || open_requests(http) > 0) && clock_mono_ms() < http->end_ms)
         pause_ms(5);
+
     end(http);
 }

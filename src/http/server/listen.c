@@ -25,12 +25,15 @@ static bool split_address(const char *text, char *ret_host, char *ret_port, size
     const char *colon = strrchr(text, ':');
     if (colon == NULL || strlen(text) >= size)
         return false;
+
+    /* An IPv6 address has colons itself, so it stands in brackets. */
     size_t host_len = (size_t)(colon - text);
     const char *host = text;
     if (host_len >= 2 && text[0] == '[' && text[host_len - 1] == ']') {
         host++;
         host_len -= 2;
     }
+
     memcpy(ret_host, host, host_len);
     ret_host[host_len] = '\0';
     memcpy(ret_port, colon + 1, strlen(colon + 1) + 1);
@@ -38,22 +41,26 @@ static bool split_address(const char *text, char *ret_host, char *ret_port, size
     return host_len > 0 && number_parse(bytes_of_string(ret_port), UINT16_MAX, &port);
 }
 
+/* Returns a socket that listens on this address, or -1 with errno set. An IPv6 socket also accepts IPv4 clients. */
 static int try_listen(const struct addrinfo *info)
 {
     int one = 1, zero = 0;
     int fd = socket(info->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
+
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) == 0 &&
         (info->ai_family != AF_INET6 || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero)) == 0) &&
         bind(fd, info->ai_addr, info->ai_addrlen) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
         return fd;
+
     int fault = errno;
     close(fd);
     errno = fault;
     return -1;
 }
 
+/* Writes "host:port" with the port that fd is bound to. If port 0 was configured, the system has chosen it. */
 static void set_address(char *ret_address, int fd, const char *host)
 {
     struct sockaddr_storage address;
@@ -74,6 +81,7 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
     char host[256], port[256];
     if (!split_address(listen_text, host, port, sizeof(host)))
         return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', but must be host:port", option, listen_text);
+
     struct addrinfo hints = {.ai_family = AF_UNSPEC,
                              .ai_socktype = SOCK_STREAM,
                              .ai_flags = AI_PASSIVE | AI_NUMERICSERV},
@@ -82,11 +90,14 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
     if (fault != 0)
         return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', which cannot be resolved: %s", option, listen_text,
                        gai_strerror(fault));
+
+    /* A name can have several addresses. Use the first one that works. */
     int fd = -1;
     for (const struct addrinfo *info = found; info != NULL && fd < 0; info = info->ai_next)
         fd = try_listen(info);
     int listen_errno = errno;
     freeaddrinfo(found);
+
     /* "::" means all interfaces; without IPv6, use those of IPv4 */
     if (fd < 0 && listen_errno == EAFNOSUPPORT && strcmp(host, "::") == 0) {
         char any[sizeof("0.0.0.0:") + sizeof(port)];
@@ -95,6 +106,7 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
     }
     if (fd < 0)
         return why_set(why, ERR_IO, "cannot listen on '%.80s': %s", listen_text, strerror(listen_errno));
+
     set_address(ret_address, fd, host);
     *ret_fd = fd;
     return OK;
@@ -106,6 +118,7 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
     bool is_v6 = address != NULL && address->sa_family == AF_INET6;
     const struct sockaddr_in6 *v6 = (const void *)address;
     const struct sockaddr_in *v4 = (const void *)address;
+
     if (is_v6 && inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof(host)) != NULL)
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "[%s]:%u", host, ntohs(v6->sin6_port));
     else if (address != NULL && address->sa_family == AF_INET &&
@@ -117,12 +130,14 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
 
 uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    /* Descriptors for HTTP_DAEMON_CONNECTIONS places of clients: theirs, their daemon's, and their part of the lobby */
+    /* PER_DAEMON is the number of descriptors that one daemon's full set of clients needs: one for each client,
+     * three for the daemon itself, and the lobby connections that go with so many clients. */
     enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 + HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR };
     uint64_t needed = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();
     if (limit >= needed)
         return max_connections;
+
     /* Clients must not take the descriptors that the store needs. */
     uint64_t left = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
     uint32_t allowed = (uint32_t)MIN(left * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);

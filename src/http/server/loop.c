@@ -39,6 +39,8 @@ enum {
     END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see is_in_use */
 };
 
+/* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or
+ * from a worker. */
 static void take_mail(struct loop *loop)
 {
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
@@ -49,6 +51,7 @@ static void take_mail(struct loop *loop)
             connection_add(loop, CONTAINER_OF(item, struct accepted, item));
             continue;
         }
+
         struct exchange *ex = CONTAINER_OF(item, struct exchange, done);
         /* MAIL_WORKED: a worker thread has run a handler of the request. The connection's deadline runs again. If
          * the handler has begun a wait, the connection stays suspended. */
@@ -70,9 +73,11 @@ static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
     int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
     if (has_more || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
+
     int count = epoll_wait(loop->poll_fd, events, EVENTS_MAX, timeout_ms);
     mailbox_wake_up(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
+
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
@@ -90,15 +95,18 @@ static void wait_for_work(struct loop *loop)
     if (has_more && loop->polled_ms == loop->now_ms)
         return;
     loop->polled_ms = loop->now_ms;
+
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
+
     /* At shutdown, the loop ends when no request waits (mailbox.waiting is 0). Other threads decrement that count
      * after they have woken the loop, so no wake-up follows. Check the count every END_POLL_MS. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == loop->http->loops)
         next_ms = acceptor_next_ms(loop, next_ms);
+
     poll_sources(loop, has_more, next_ms);
 }
 
@@ -132,23 +140,31 @@ void loop_run(void *arg)
     /* when this thread wakes up, it must not take the CPU from the node loop, on which all requests depend */
     thread_never_preempt();
     tls_serve(loop->http->tls);
+
     bool is_acceptor = loop == loop->http->loops;
     do {
         loop->now_ms = clock_mono_ms();
         if (is_acceptor)
             acceptor_update(loop);
+
+        /* Resume the requests whose wait is over. */
         take_mail(loop);
         suspend_wake(loop);
         watch_walk(&loop->watch, loop->now_ms, suspend_end);
+
+        /* Check the timeouts a few times per second, and in every turn at shutdown. */
         if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
             connection_close_late(loop);
             connection_evict_idle(loop);
             suspend_refuse_late(loop);
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
+
+        /* Run the handlers, and then start all calls that they have queued, so that the node wakes up only once. */
         daemons_run(loop);
         suspend_start_calls(loop);
         connection_trim_lobbies(loop);
+
         if (is_over(loop))
             return;
         wait_for_work(loop);
@@ -175,18 +191,22 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     list_init(&loop->busy_daemons);
     watch_init(&loop->watch, &http->shared);
     loop->to_start_end = &loop->to_start;
+
+    /* Set all descriptors before the first return, because loop_close closes those that are not -1. */
     loop->mailbox.fd = -1;
     loop->poll_fd = epoll_create1(EPOLL_CLOEXEC);
     loop->daemons_fd = epoll_create1(EPOLL_CLOEXEC);
     loop->hangups_fd = epoll_create1(EPOLL_CLOEXEC);
     if (loop->poll_fd < 0 || loop->daemons_fd < 0 || loop->hangups_fd < 0)
         return why_set(why, ERR_IO, "cannot create an epoll descriptor: %s", strerror(errno));
+
     enum err err = mailbox_init(&loop->mailbox, why);
     if (err != OK)
         return err;
     if (!add_source(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
         !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
+
     return daemon_start(loop, why);
 }
 
@@ -200,13 +220,17 @@ void loop_close(struct loop *loop)
         close(accepted->fd);
         connection_forget(loop, accepted);
     }
+
     daemons_stop(loop);
+
+    /* The library never reported these connections as started. Their daemons are already freed. */
     while (!list_is_empty(&loop->opening)) {
         struct accepted *accepted = CONTAINER_OF(loop->opening.next, struct accepted, link);
         list_remove(&accepted->link);
         accepted->daemon = NULL;
         connection_forget(loop, accepted);
     }
+
     mailbox_done(&loop->mailbox);
     watch_done(&loop->watch);
     const int fds[] = {loop->poll_fd, loop->daemons_fd, loop->hangups_fd};

@@ -8,7 +8,7 @@
 /* Asserts the limits that the server relies on. src/config refuses other values. */
 void options_assert(const struct http_options *options);
 
-/* Returns whether a certificate is configured. */
+/* Returns whether a TLS certificate is configured. */
 bool options_has_tls(const struct http_options *options);
 
 #endif

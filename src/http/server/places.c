@@ -10,6 +10,7 @@ static uint32_t client_limit(struct http *http, int listener)
     return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
 }
 
+/* Returns how many clients' places one address may have. */
 static uint32_t address_limit(struct http *http)
 {
     uint32_t option = HTTP_TUNED(&http->shared, max_connections_per_address);
@@ -17,6 +18,8 @@ static uint32_t address_limit(struct http *http)
     return option == 0 ? share : MIN(option, share);
 }
 
+/* Returns the size of a listener's lobby. It has at least two places for each loop, so that places_lobby_share is
+ * not 0. */
 static uint32_t lobby_limit(struct http *http, int listener)
 {
     uint32_t least = MAX((uint32_t)HTTP_LOBBY_MIN, 2 * http->loops_count);
@@ -36,6 +39,7 @@ static atomic_uint *address_count(const struct place *place)
     return place->kind == PLACE_CLIENT && place->listener == LISTENER_MAIN ? &place->address->connections : NULL;
 }
 
+/* Increments *count and returns true, unless it has reached limit. */
 static bool count_below(atomic_uint *count, uint32_t limit)
 {
     unsigned before = atomic_load(count);
@@ -50,6 +54,8 @@ static bool try_take(struct http *http, const struct place *place)
 {
     uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
     atomic_uint *of_address = address_count(place);
+
+    /* Count the place for the address first, and undo that if the listener is full. */
     if (of_address != NULL && !count_below(of_address, address_limit(http)))
         return false;
     if (count_below(listener_count(http, place), limit))
@@ -59,6 +65,7 @@ static bool try_take(struct http *http, const struct place *place)
     return false;
 }
 
+/* Counts a place regardless of the limits. */
 static void take(struct http *http, const struct place *place)
 {
     atomic_uint *of_address = address_count(place);
@@ -83,6 +90,8 @@ void places_leave(struct http *http, const struct place *place)
     if (of_address != NULL)
         atomic_fetch_sub(of_address, 1);
     atomic_fetch_sub(listener_count(http, place), 1);
+
+    /* The first loop does not accept while the lobby is full, so tell it that there is room again. */
     if (place->kind == PLACE_LOBBY && atomic_load(&http->listeners[place->listener].is_full))
         mailbox_wake(&http->loops[0].mailbox);
 }
@@ -93,6 +102,7 @@ bool places_move(struct http *http, struct place *place, enum place_kind kind)
     const struct place next = {kind, place->listener, place->address};
     if (!try_take(http, &next))
         return false;
+
     places_leave(http, place);
     *place = next;
     return true;

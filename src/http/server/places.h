@@ -33,14 +33,17 @@ struct place places_enter(struct http *http, int listener, struct address *addre
 void places_leave(struct http *http, const struct place *place);
 /* Exchanges a place in the lobby for one of this kind. Returns false, and changes nothing, if none is free. */
 bool places_move(struct http *http, struct place *place, enum place_kind kind);
-/* Returns whether the client's place `taken` is one that `waiting`, in the lobby, could have. */
+/* Returns whether the connection with the lobby place `waiting` could use the client's place `taken`, if the
+ * connection that has it were closed. */
 bool places_can_swap(struct http *http, const struct place *waiting, const struct place *taken);
 /* Exchanges a place in the lobby for a client's place, regardless of the limits. The caller frees another one. */
 void places_force(struct http *http, struct place *place);
-/* Returns whether the listener or the address of this client's place has more than its limit, which was lowered. */
+/* Returns whether the listener or the address of this client's place has more connections than its limit. That
+ * happens after the limit was lowered. */
 bool places_are_exceeded(struct http *http, const struct place *place);
 /* Returns whether all places for clients are in use. */
 bool places_are_full(struct http *http, int listener);
+/* Returns whether the lobby is full, so that the listener cannot accept another connection. */
 bool places_lobby_is_full(struct http *http, int listener);
 /* Returns how many connections of the lobby one event loop may keep. All loops together keep less than it holds. */
 uint32_t places_lobby_share(struct http *http, int listener);

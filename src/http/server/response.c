@@ -49,6 +49,8 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     bool ok = add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply_media_type(ex->req.media));
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
+
+    /* These tell the client who has answered, who leads the slot, and how recent the data is. */
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (ex->req.leader != 0) {
         ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));
@@ -56,6 +58,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     }
     if (ex->req.has_applied_index)
         ok &= add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
+
     ok &= add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);
     if (ex->req.etag[0] != '\0')
         ok &= add_header(response, MHD_HTTP_HEADER_ETAG, ex->req.etag);
@@ -66,12 +69,14 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
                                            : "Bearer realm=\"lethe\"");
     if (ex->req.status == 405 || ex->req.status == 204)
         ok &= add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
+
     for (uint32_t i = 0; i < ex->req.extra_count; i++)
         ok &= add_header(response, ex->req.extra[i].name, ex->req.extra[i].value);
     struct cors_header cors[CORS_HEADERS_MAX];
     uint32_t cors_count = cors_headers(&loop_of(ex)->http->cors, &ex->req, cors);
     for (uint32_t i = 0; i < cors_count; i++)
         ok &= add_header(response, cors[i].name, cors[i].value);
+
     if (ex->must_close || http_is_stopping(ex->req.http))
         ok &= add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
     return ok;
@@ -87,6 +92,7 @@ void response_indent(struct exchange *ex)
     struct buf indented = BUF_INIT;
     if (!ex->is_pretty || (ex->req.media != MEDIA_JSON && ex->req.media != MEDIA_PROBLEM))
         return;
+
     jvalue_append_pretty(&indented, body_of(ex));
     ex->static_body = BYTES_NONE;
     buf_done(&ex->req.out);
@@ -94,6 +100,7 @@ void response_indent(struct exchange *ex)
     ex->is_pretty = false;
 }
 
+/* Records that len more bytes were passed to the library, and gives the client more time for them. */
 static void count_sent(struct exchange *ex, size_t len)
 {
     ex->streamed += len;
@@ -127,9 +134,12 @@ enum stream_next response_write_part(struct exchange *ex)
     buf_clear(&ex->req.out);
     ex->streamed = 0;
     ex->waits = false;
+
     /* If access is withdrawn, a raw download is broken off, so that it does not look complete. */
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
+
+    /* While memory is short, pause instead of writing. At shutdown the stream must run anyway, so that it can end. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
         ret = ex->stream_more(&ex->req);
@@ -139,6 +149,8 @@ enum stream_next response_write_part(struct exchange *ex)
         /* request_wait_changes has cleared the count, but the stream still needs the results of these calls */
         ex->req.calls_count = calls_count;
     }
+
+    /* A stream can wait for a long time, so it must not keep a large buffer meanwhile. */
     exchange_end_part(ex);
     if (ret == STREAM_WAITS && ex->req.out.capacity > HTTP_KEPT_BYTES)
         buf_done(&ex->req.out);
@@ -155,11 +167,15 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
     CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
     if (connection_with(ex)->is_closing)
         return MHD_CONTENT_READER_END_WITH_ERROR;
+
+    /* When the library has taken all of the current part, get the next one. Each `return 0` leaves the connection
+     * suspended; the library calls this function again when it is resumed. */
     while (ex->streamed == ex->req.out.len) {
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
         }
+
         if (!ex->has_part && request_should_yield(&ex->req)) {
             ex->wake_ms = 1; /* a time in the past: resume in the next turn */
             connection_set_deadline(ex, 0);
@@ -167,6 +183,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             list_append(&loop_of(ex)->sleepers, &ex->wake_link);
             return 0;
         }
+
+        /* If has_part is set, a worker has already written the part. */
         enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
         ex->has_part = false;
         switch (next) {
@@ -174,6 +192,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         case STREAM_AGAIN:
             break;
         case STREAM_WAITS:
+            /* The rows were not in memory. The next iteration passes the stream to a disk-read thread. */
             if (ex->needs_disk)
                 break;
             assert(ex->waits && (ex->wake_ms == 0 || ex->watches));
@@ -191,15 +210,18 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             return MHD_CONTENT_READER_END_WITH_ERROR;
         }
     }
+
     return pass_on(ex, to, max);
 }
 
+/* Creates the library's response: with a callback for a stream or a large reply, and from one buffer otherwise. */
 static struct MHD_Response *new_response(struct exchange *ex)
 {
     if (ex->stream_more != NULL)
         return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, read_stream, ex, NULL);
     if (ex->req.out.len > REPLY_AT_ONCE_BYTES)
         return MHD_create_response_from_callback(ex->req.out.len, REPLY_BLOCK_BYTES, read_reply, ex, NULL);
+
     struct bytes body = body_of(ex);
     stats_add(&loop_of(ex)->stats->sent_bytes, body.len);
     ex->sent_bytes = body.len;
@@ -232,6 +254,7 @@ static void keep_event_source(struct exchange *ex)
     if (!is_temporary || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
         strcasecmp(ex->req.headers.accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;
+
     buf_clear(&ex->req.out);
     buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
     ex->req.status = 200;
@@ -245,20 +268,27 @@ static void keep_event_source(struct exchange *ex)
 enum MHD_Result response_queue(struct exchange *ex)
 {
     assert(ex->req.status != 0);
+
     if (ex->stream_more == NULL) {
         response_indent(ex);
         limit_reply(ex);
         keep_event_source(ex);
         end_line(&ex->req);
     }
+
     struct MHD_Response *response = new_response(ex);
     assert(response != NULL && "out of memory");
     bool is_complete = add_headers(ex, response);
+
+    /* The client may read slowly, so keep only the reply in memory. This must follow add_headers, because header
+     * values can be in the request's arena. */
     if (ex->stream_more == NULL)
         exchange_forget(ex);
     inflight_set(ex, exchange_memory(ex));
+
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
+
     /* If a header could not be added, close the connection instead of replying. For example, without Lethe-Next-Cursor
      * a list would seem complete. */
     enum MHD_Result ret =

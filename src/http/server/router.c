@@ -24,9 +24,12 @@ static bool segment_fits(const char *part, size_t len, struct bytes segment, str
 {
     if (len == 0 || part[0] != '{')
         return segment.len == len && memcmp(segment.data, part, len) == 0;
+
+    /* Split the part into "{name}" and its suffix. */
     *name = bytes_of(part + 1, (size_t)((const char *)memchr(part, '}', len) - part) - 1);
     const char *suffix = part + name->len + 2;
     size_t suffix_len = len - name->len - 2;
+
     if (segment.len <= suffix_len && suffix_len > 0)
         return false;
     *value = bytes_of(segment.data, segment.len - suffix_len);
@@ -50,6 +53,8 @@ static bool path_fits(const char *pattern, const struct path *path,
             if (*ret_err != OK)
                 return true;
         }
+
+        /* The path and the pattern must end together. */
         at += len;
         bool is_last = i + 1 == path->count;
         if (is_last || *at == '\0')
@@ -85,6 +90,7 @@ const char *routes_allow(const struct route *path_route, struct arena *arena)
         bool is_get = strcmp(routes[i].method, "GET") == 0;
         len += (size_t)snprintf(text + len, sizeof(text) - len, "%s, %s", routes[i].method, is_get ? "HEAD, " : "");
     }
+
     snprintf(text + len, sizeof(text) - len, "OPTIONS");
     return arena_string(arena, bytes_of_string(text));
 }
@@ -164,8 +170,8 @@ static enum err read_from_uid(struct request *req, struct bytes value, struct wh
     return read_name(req, bytes_of_string("from_uid"), value, why);
 }
 
-/* No handler gets an empty part of the path. Such a part is usually a variable that was not set, and code that looks
- * for a name could take it for "any". */
+/* Parses the value of one {placeholder} into req. An empty value is refused: it is usually a variable that was not
+ * set, and a handler that looks for a name could take it for "any". */
 static enum err read_placeholder(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
     static const struct {
@@ -174,6 +180,7 @@ static enum err read_placeholder(struct request *req, struct bytes name, struct 
     } rows[] = {{"channel_type", read_channel_type}, {"channel_id", read_channel_id},
                 {"message_seq", read_message_seq},   {"slot", read_slot},
                 {"from_uid", read_from_uid},         {"node_id", read_node_id}};
+
     if (value.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%.*s' in the path is empty", (int)name.len, (const char *)name.data);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
@@ -196,9 +203,11 @@ void request_set_id(struct request *req)
     static const char hex[] = "0123456789abcdef";
     const char *parent = req->headers.traceparent;
     req->trace[0] = '\0';
+
     /* A repeated or invalid traceparent is ignored. */
     if (parent != NULL && !req->headers.has_two_traceparents)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
+
     const char *id = req->headers.request_id;
     /* Each delete record stores a request id. A job stores its job id there, and the certificate of erasure counts
      * the records with that id. So a client's id that looks like a job id is replaced: it could falsify the count. */
@@ -208,6 +217,7 @@ void request_set_id(struct request *req)
         memcpy(req->id, id, strlen(id) + 1);
         return;
     }
+
     uint8_t random[8];
     random_salt(random, sizeof(random));
     for (size_t i = 0; i < sizeof(random); i++) {
@@ -240,14 +250,17 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     enum err err = path_parse(req->target, &req->arena, &req->path, why);
     if (err != OK)
         return err;
+
     const struct route *found = routes_find_path(&req->path);
     if (found == NULL)
         return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(&req->path));
+
     struct exchange *ex = exchange_of(req);
     ex->is_head = strcmp(method, "HEAD") == 0;
     req->route = routes_find_method(found, ex->is_head ? "GET" : method);
     if (req->route != NULL)
         return OK;
+
     ex->allow = routes_allow(found, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
@@ -265,9 +278,13 @@ static enum err explain_query(struct request *req, const char *allowed, struct w
     struct buf names = BUF_INIT;
     struct query query = {.count = 0};
     struct why other;
+
+    /* Parse the query again, with the names of the body's members allowed. If that succeeds, one of them was the
+     * fault. */
     buf_printf(&names, "%s %s", allowed, req->route->members == NULL ? "" : req->route->members);
     bool has_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &other) == OK;
     buf_done(&names);
+
     for (uint32_t i = 0; has_member && i < query.count; i++)
         if (!words_has(allowed, query.items[i].name))
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the JSON body, not in the query",
@@ -275,6 +292,7 @@ static enum err explain_query(struct request *req, const char *allowed, struct w
     return ERR_BAD_PARAMETER;
 }
 
+/* Parses the query into req->query. It may have the route's parameters, and `pretty`. */
 static enum err read_query(struct request *req, struct why *why)
 {
     static const char anywhere[] = "pretty";
@@ -282,6 +300,7 @@ static enum err read_query(struct request *req, struct why *why)
     const char *parameters = req->route->parameters == NULL ? "" : req->route->parameters;
     if (req->path.query.len == 0)
         return OK;
+
     int len = snprintf(allowed, sizeof(allowed), "%s %s", anywhere, parameters);
     assert(len > 0 && (size_t)len < sizeof(allowed));
     enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
@@ -290,6 +309,7 @@ static enum err read_query(struct request *req, struct why *why)
     return query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
 }
 
+/* Checks the size, encoding and type of the body by its headers, before it is read. Sets req->body_form. */
 static enum err check_body_head(struct request *req, struct why *why)
 {
     const struct request_headers *headers = &req->headers;
@@ -297,6 +317,7 @@ static enum err check_body_head(struct request *req, struct why *why)
     uint8_t takes = req->route->takes;
     if (!headers->is_chunked && headers->content_length == 0)
         return OK;
+
     if (takes == TAKES_NONE)
         return why_set(why, ERR_UNSUPPORTED_MEDIA, "this route does not accept a body");
     if (headers->content_length > max)
@@ -306,11 +327,13 @@ static enum err check_body_head(struct request *req, struct why *why)
         return why_set(why, ERR_UNSUPPORTED_MEDIA,
                        "'Content-Encoding' is '%.80s', but compressed bodies are not supported",
                        headers->content_encoding);
+
     bool fits = media_type_of_body(headers->content_type, &req->body_form);
     if (fits && ((req->body_form == BODY_IS_JSON && (takes & TAKES_JSON) != 0) ||
                  (req->body_form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0) ||
                  (req->body_form == BODY_IS_RAW && (takes & TAKES_RAW) != 0)))
         return OK;
+
     const char *type = headers->content_type == NULL ? "" : headers->content_type;
     return why_set(why, ERR_UNSUPPORTED_MEDIA,
                    "'Content-Type' is '%.80s': for JSON in UTF-8, send 'Content-Type: application/json'%s%s", type,
@@ -326,6 +349,7 @@ static enum err check_conditions(const struct request *req, struct why *why)
     const struct route *route = req->route;
     if (strcmp(route->method, "GET") == 0)
         return OK;
+
     if (req->headers.if_match != NULL && !route->takes_if_match)
         return why_set(
             why, ERR_BAD_PARAMETER,
@@ -333,6 +357,7 @@ static enum err check_conditions(const struct request *req, struct why *why)
     if (req->headers.if_none_match != NULL)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'If-None-Match' is only for GET; to send only to a new channel, set 'expected_last_seq' to 0");
+
     bool is_repeatable = strcmp(route->method, "PUT") == 0 || (route->access & ROLE_READ) != 0;
     if (req->headers.idempotency_key != NULL && !route->takes_idempotency_key && !is_repeatable)
         return why_set(why, ERR_BAD_PARAMETER, "this route does not take 'Idempotency-Key'%s",
@@ -343,6 +368,7 @@ static enum err check_conditions(const struct request *req, struct why *why)
 
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
+    /* Find the route even if a check below fails, because the route decides the format of the error. */
     enum err err = request_find_route(req, method, why);
     /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */
     if (req->headers.has_two_types)
@@ -352,6 +378,7 @@ enum err request_read_head(struct request *req, const char *method, struct why *
                        HTTP_MAX_TARGET_BYTES);
     if (err != OK || req->route == NULL)
         return err;
+
     err = access_check(req, why); /* before the query, the placeholders and the body are checked */
     if (err == OK)
         err = read_query(req, why);
@@ -361,9 +388,11 @@ enum err request_read_head(struct request *req, const char *method, struct why *
         err = access_check_channel(req, req->channel, why);
     if (err != OK)
         return err;
+
     req->accepts = media_type_choose(req->headers.accept, req->route->offers, ROUTE_OFFERS_MAX);
     if (req->accepts == MEDIA_NONE)
         return why_set(why, ERR_NOT_ACCEPTABLE, "'Accept' allows none of the media types of this route");
+
     err = check_conditions(req, why);
     return err == OK ? check_body_head(req, why) : err;
 }
@@ -373,11 +402,13 @@ enum err request_read_body(struct request *req, struct why *why)
     req->body = buf_bytes(&exchange_of(req)->body_buf);
     if (req->body.len > 0)
         return OK;
+
     uint8_t takes = req->route->takes;
     if (takes == TAKES_NONE || (takes & TAKES_OPTIONAL) != 0) {
         req->body_form = BODY_IS_EMPTY;
         return OK;
     }
+
     /* An empty payload and an NDJSON body without lines are valid. JSON needs a value. */
     enum body_form form;
     if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form)) {

@@ -166,8 +166,9 @@ void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
 /* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
 void connection_evict_idle(struct loop *loop);
-/* Finds a place for a connection in the lobby, whose request has a valid head. A health check can do without.
- * Errors: ERR_BUSY  there is none */
+/* Moves a connection from the lobby (places.h) to a place where its request can be served. The request must have a
+ * valid head. A health check may stay in the lobby.
+ * Errors: ERR_BUSY  no place is free */
 MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
 /* Closes connections in the lobby while this loop has more than its share. Call it in each turn, after the daemons have
  * run. Sets loop->next_trim_ms. */

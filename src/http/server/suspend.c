@@ -17,6 +17,7 @@ static void end_call(struct exchange *ex)
         exchange_give_back(ex, MAIL_ANSWERED);
 }
 
+/* Callback of the node, on one of its threads, when a call has ended. */
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct exchange *ex;
@@ -38,26 +39,32 @@ static void start_calls(struct exchange *ex)
      * calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
+
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
         call->arg = ex;
         ex->has_written |= may_write(&ex->req, call);
         enum err err = node_call_start(ex->req.http->node, call, &call->why);
+
+        /* The node does not call on_done for a call that did not start. */
         if (err != OK) {
             call->err = err;
             atomic_fetch_sub(&ex->open_calls, 1);
         }
     }
+
     end_call(ex);
 }
 
 void suspend_start_calls(struct loop *loop)
 {
+    /* Empty the queue first. Read each link before its calls start, because the mailbox then reuses it. */
     struct mailbox_item *next = loop->to_start;
     loop->to_start = NULL;
     loop->to_start_end = &loop->to_start;
     loop->to_start_count = 0;
+
     while (next != NULL) {
         struct exchange *ex = CONTAINER_OF(next, struct exchange, done);
         next = next->next;
@@ -100,21 +107,27 @@ void suspend_wait(struct exchange *ex)
 void suspend_for_worker(struct exchange *ex)
 {
     struct connection *connection = connection_with(ex);
+
+    /* Pause the deadline. take_mail (loop.c) sets it again from left_ms when the request returns. */
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
     uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1; /* not 0, which means no deadline */
     connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
     connection->deadline_ms = 0;
+
     MHD_suspend_connection(connection_with(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     struct http *http = connection->loop->http;
     worker_push(ex->req.is_long || ex->needs_disk ? &http->read_threads : &http->worker, ex);
 }
 
+/* Runs the request's next handler, or writes the next part of its stream, and returns the request to its loop. */
 static void work(struct exchange *ex)
 {
     ex->away_ms = clock_mono_ms();
     ex->is_away = true;
     ex->needs_disk = false;
+
+    /* A request that has already replied is a stream. */
     if (ex->stage == REQUEST_REPLIED) {
         ex->part_next = response_write_part(ex);
         ex->has_part = true;
@@ -123,6 +136,7 @@ static void work(struct exchange *ex)
         if (!ex->waits && ex->stream_more == NULL)
             response_indent(ex);
     }
+
     ex->answers = NULL;
     ex->is_away = false;
     exchange_give_back(ex, MAIL_WORKED);
@@ -160,6 +174,9 @@ void suspend_refuse_late(struct loop *loop)
     for (struct list *item = list_first(&late); item != NULL; item = list_first(&late)) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         list_remove(item);
+
+        /* refuse_late reads nothing, so it can run on this event loop. The request returns through its own loop's
+         * mailbox. */
         ex->next = refuse_late;
         work(ex);
     }
@@ -167,8 +184,10 @@ void suspend_refuse_late(struct loop *loop)
 
 void suspend_end(struct exchange *ex)
 {
+    /* suspend_for_changes has taken the connection off the loop's list. */
     if (list_is_empty(&connection_with(ex)->link))
         list_append(&loop_of(ex)->connections, &connection_with(ex)->link);
+
     MHD_resume_connection(connection_with(ex)->handle);
     daemon_schedule(connection_with(ex)->daemon);
 }
@@ -191,8 +210,10 @@ void suspend_wake(struct loop *loop)
 
 uint64_t suspend_next_ms(const struct loop *loop)
 {
+    /* A loop without connections has no deadlines to check. */
     bool is_empty = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
     uint64_t ret_ms = is_empty ? 0 : loop->next_sweep_ms;
+
     for (struct list *item = loop->sleepers.next; item != &loop->sleepers; item = item->next) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         if (ret_ms == 0 || ex->wake_ms < ret_ms)

@@ -38,6 +38,7 @@ struct tls {
     struct list retired;  /* used only by the main thread */
 };
 
+/* The TLS state that the current event loop uses for handshakes; see tls_on_handshake. */
 static _Thread_local struct tls *served;
 
 static void pair_free(struct pair *pair)
@@ -63,6 +64,8 @@ static gnutls_datum_t datum_of(const struct buf *buf)
     return (gnutls_datum_t){.data = buf->data, .size = (unsigned)buf->len};
 }
 
+/* Sets pair->expiry_s from the first certificate of the chain, which is the server's own. path is only used in
+ * errors. */
 static enum err read_expiry(struct pair *pair, const char *path, struct why *why)
 {
     gnutls_x509_crt_t first = NULL;
@@ -73,6 +76,7 @@ static enum err read_expiry(struct pair *pair, const char *path, struct why *why
     time_t end = code == 0 ? gnutls_x509_crt_get_expiration_time(first) : 0;
     if (first != NULL)
         gnutls_x509_crt_deinit(first);
+
     if (code != 0)
         return refuse(why, path, "no certificate found", code);
     pair->expiry_s = end > 0 ? (uint64_t)end : 0;
@@ -85,10 +89,13 @@ static int key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
     return gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, ret_id, &size);
 }
 
+/* Checks that the private key belongs to the first certificate, by comparing the ids of their public keys.
+ * certificate and key are the paths, for errors. */
 static enum err check_match(struct pair *pair, const char *certificate, const char *key, struct why *why)
 {
     uint8_t theirs[KEY_ID_BYTES] = {0}, ours[KEY_ID_BYTES] = {1};
     gnutls_pubkey_t public = NULL;
+
     int code = gnutls_pubkey_init(&public);
     if (code == 0)
         code = gnutls_pubkey_import_privkey(public, pair->key, 0, 0);
@@ -98,6 +105,7 @@ static enum err check_match(struct pair *pair, const char *certificate, const ch
         code = key_id(pair->chain[0].pubkey, theirs);
     if (public != NULL)
         gnutls_pubkey_deinit(public);
+
     if (code != 0)
         return refuse(why, key, "the key cannot be used", code);
     if (memcmp(ours, theirs, sizeof(ours)) != 0)
@@ -105,20 +113,24 @@ static enum err check_match(struct pair *pair, const char *certificate, const ch
     return OK;
 }
 
+/* Parses the PEM texts in pair into its chain, key and expiry. certificate and key are the paths, for errors. */
 static enum err parse_pair(struct pair *pair, const char *certificate, const char *key, struct why *why)
 {
     gnutls_datum_t certificate_pem = datum_of(&pair->certificate_pem);
     gnutls_datum_t key_pem = datum_of(&pair->key_pem);
+
     unsigned count = CHAIN_MAX;
     int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem, GNUTLS_X509_FMT_PEM, 0);
     if (code != 0)
         return refuse(why, certificate, "no PEM certificate found, or more than 8", code);
     pair->chain_len = count;
+
     code = gnutls_privkey_init(&pair->key);
     if (code == 0)
         code = gnutls_privkey_import_x509_raw(pair->key, &key_pem, GNUTLS_X509_FMT_PEM, NULL, 0);
     if (code != 0)
         return refuse(why, key, "no PEM key without a password found", code);
+
     enum err err = check_match(pair, certificate, key, why);
     return err == OK ? read_expiry(pair, certificate, why) : err;
 }
@@ -131,6 +143,7 @@ static enum err load_pair(const char *certificate, const char *key, const struct
     uint64_t now_s = clock_wall_ms() / 1000;
     struct pair *pair = alloc_zero(sizeof(*pair));
     list_init(&pair->item);
+
     enum err err = file_read(certificate, FILE_MAX_BYTES, &pair->certificate_pem, why);
     if (err == OK)
         err = file_read(key, FILE_MAX_BYTES, &pair->key_pem, why);
@@ -142,6 +155,7 @@ static enum err load_pair(const char *certificate, const char *key, const struct
         pair_free(pair);
         return err;
     }
+
     if (pair->expiry_s < now_s)
         log_warn("http", "the certificate has expired, clients may refuse to connect", "file=%s",
                  LOG_QUOTED(certificate));
@@ -155,6 +169,7 @@ enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls
     enum err err = load_pair(certificate, key, NULL, &pair, why);
     if (err != OK)
         return err;
+
     struct tls *tls = alloc_zero(sizeof(*tls));
     tls->certificate = alloc_string(certificate);
     tls->key = alloc_string(key);
@@ -205,14 +220,18 @@ enum err tls_reload(struct tls *tls, struct why *why)
         pair_free(fresh);
         return OK;
     }
+
     uint64_t now_ms = clock_mono_ms();
     mutex_lock(&tls->lock);
     struct pair *before = tls->current;
     tls->current = fresh;
     mutex_unlock(&tls->lock);
+
+    /* A handshake may still use the old certificate, so it is freed only by a later reload, or at the end. */
     before->retired_ms = now_ms;
     list_append(&tls->retired, &before->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);
+
     log_info("http", "reloaded the certificate", "expiry=%llu", (unsigned long long)fresh->expiry_s);
     return OK;
 }
@@ -238,6 +257,7 @@ int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities
 {
     (void)session, (void)authorities, (void)authorities_count;
     (void)algorithms, (void)algorithms_count;
+
     struct tls *tls = served;
     assert(tls != NULL);
     mutex_lock(&tls->lock);

@@ -20,6 +20,7 @@ enum {
     DEADLINES_EVERY_MS = 20 /* timeouts are handled in batches, at most this often */
 };
 
+/* A channel, or a whole slot, with the readers that wait for it. */
 struct topic {
     uint64_t key;
     struct list link; /* in watch->slots */
@@ -33,11 +34,13 @@ struct waiter {
     struct exchange *ex; /* ex->waiters[i] belongs to ex->interests[i] */
 };
 
+/* The argument of wake_channel. */
 struct watch_lookup {
     struct watch *watch;
     uint32_t slot;
 };
 
+/* Returns the key of a topic in watch->topics. channel is a channel_hash, or 0 for the whole slot. */
 static uint64_t key_of(uint32_t slot, uint64_t channel)
 {
     return channel * SLOTS_MAX + slot;
@@ -50,6 +53,7 @@ void watch_init(struct watch *watch, struct http_shared *http)
     list_init(&watch->readers);
     heap_init(&watch->deadlines);
     mutex_init(&watch->lock);
+
     watch->topics = map_new();
     watch->slots = alloc_array(slot_count, sizeof(*watch->slots));
     for (uint32_t i = 0; i < slot_count; i++)
@@ -72,6 +76,8 @@ bool watch_is_empty(const struct watch *watch)
 }
 
 /* ---- functions that need the lock held ------------------------------------------------------- */
+
+/* Marks a reader, so that the next watch_walk ends its wait. */
 static void make_due(struct watch *watch, struct exchange *ex)
 {
     if (list_is_empty(&ex->due_link))
@@ -79,6 +85,7 @@ static void make_due(struct watch *watch, struct exchange *ex)
     atomic_store(&watch->has_due, true);
 }
 
+/* Marks the readers of a topic that do not know the slot up to this log index yet. topic may be NULL. */
 static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
 {
     if (topic == NULL)
@@ -96,18 +103,24 @@ static void wake_channel(void *arg, uint64_t channel, uint64_t index)
     wake_topic(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
 }
 
+/* Marks the readers that the newly applied entries of one slot concern. */
 static void wake_slot(struct watch *watch, struct node_notification notification)
 {
     struct watch_lookup lookup = {watch, notification.slot};
     if (list_is_empty(&watch->slots[notification.slot]))
         return;
+
+    /* Channel 0 stands for any entry of the slot. */
     wake_channel(&lookup, 0, notification.through);
     if (node_visit_changed(http_node(watch->http), notification, wake_channel, &lookup))
         return;
+
+    /* The node does not remember which channels have changed, so any of them may have. */
     LIST_EACH (item, &watch->slots[notification.slot])
         wake_topic(watch, CONTAINER_OF(item, struct topic, link), notification.through);
 }
 
+/* Adds waiter to the topic of an interest. The first waiter creates the topic. */
 static void add_waiter(struct watch *watch, struct waiter *waiter, const struct request_interest *interest)
 {
     uint64_t key = key_of(interest->slot, interest->channel);
@@ -120,16 +133,19 @@ static void add_waiter(struct watch *watch, struct waiter *waiter, const struct 
         map_put_u64(watch->topics, key, topic);
         waiter->ex->watch_bytes += TOPIC_BYTES;
     }
+
     waiter->topic = topic;
     list_append(&topic->waiters, &waiter->link);
 }
 
+/* Removes waiter from its topic. The last waiter frees the topic. */
 static void remove_waiter(struct watch *watch, struct waiter *waiter)
 {
     struct topic *topic = waiter->topic;
     list_remove(&waiter->link);
     if (!list_is_empty(&topic->waiters))
         return;
+
     list_remove(&topic->link);
     map_remove_u64(watch->topics, topic->key);
     free(topic);
@@ -142,6 +158,8 @@ bool watch_notify(struct watch *watch, const struct node_notification *notificat
     bool had_due = atomic_load(&watch->has_due);
     for (uint32_t i = 0; i < count; i++)
         wake_slot(watch, notifications[i]);
+
+    /* If readers were already due, the loop knows that and needs no second wake-up. */
     bool must_wake = !had_due && atomic_load(&watch->has_due);
     mutex_unlock(&watch->lock);
     return must_wake;
@@ -158,8 +176,10 @@ void watch_add(struct watch *watch, struct exchange *ex)
 {
     list_append(&watch->readers, &ex->wake_link);
     heap_push(&watch->deadlines, &ex->deadline, ex->wake_ms);
+
     ex->waiters = ex->interests_count == 0 ? NULL : alloc_array(ex->interests_count, sizeof(*ex->waiters));
     ex->watch_bytes = ex->interests_count * sizeof(*ex->waiters);
+
     mutex_lock(&watch->lock);
     list_init(&ex->due_link);
     for (uint32_t i = 0; i < ex->interests_count; i++) {
@@ -168,6 +188,9 @@ void watch_add(struct watch *watch, struct exchange *ex)
     }
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
+
+    /* Look for earlier changes only now that the waiters are registered. A change is then either found here, or
+     * reported to watch_notify. */
     bool is_due = access_is_outdated(&ex->req);
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
@@ -180,6 +203,7 @@ void watch_add(struct watch *watch, struct exchange *ex)
         watch_hurry(watch, ex);
 }
 
+/* Undoes watch_add, and calls on_due. */
 static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(struct exchange *ex))
 {
     mutex_lock(&watch->lock);
@@ -187,14 +211,18 @@ static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(st
     for (uint32_t i = 0; i < ex->interests_count; i++)
         remove_waiter(watch, &ex->waiters[i]);
     mutex_unlock(&watch->lock);
+
     free(ex->waiters);
     ex->waiters = NULL;
     ex->watch_bytes = 0;
+
     list_remove(&ex->wake_link);
     heap_remove(&watch->deadlines, &ex->deadline);
     on_due(ex);
 }
 
+/* Returns the first reader in `due`, or NULL. If there is none, clears has_due, so that watch_notify wakes the loop
+ * for the next one. */
 static struct exchange *first_due(struct watch *watch)
 {
     mutex_lock(&watch->lock);
@@ -224,6 +252,8 @@ void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exch
 {
     unsigned tokens_version = atomic_load(&watch->http->access->version);
     bool is_stopping = http_is_stopping(watch->http);
+
+    /* A shutdown ends all waits. A reload of the tokens ends those of readers whose token must be checked again. */
     if (is_stopping || tokens_version != watch->tokens_version) {
         watch->tokens_version = tokens_version;
         LIST_EACH (item, &watch->readers) {
@@ -232,9 +262,12 @@ void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exch
                 end_wait(watch, ex, on_due);
         }
     }
+
     if (watch_is_empty(watch) || now_ms < due_ms(watch))
         return;
     watch->walked_ms = now_ms;
+
+    /* End the waits whose time is up, and then those whose data has changed. */
     for (struct heap_node *first; (first = heap_peek(&watch->deadlines)) != NULL && first->key <= now_ms;)
         end_wait(watch, CONTAINER_OF(first, struct exchange, deadline), on_due);
     for (struct exchange *ex; (ex = first_due(watch)) != NULL;)

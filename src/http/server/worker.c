@@ -16,20 +16,25 @@ static struct exchange *request_at(struct list *item)
     return CONTAINER_OF(item, struct exchange, wake_link);
 }
 
+/* Returns the size by which the queue is sorted. Parts of streams come last. */
 static uint64_t size_of(const struct exchange *ex)
 {
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
-/* Whether another handler may begin. The caller holds the lock. */
+/* Returns whether another handler may begin: fewer than runnable_max recent handlers are running or wait for a
+ * processor. The caller holds the lock. */
 static bool has_processor(const struct worker_pool *worker)
 {
     uint64_t now_ms = clock_mono_ms();
+
+    /* Count the handlers that began less than WORKER_TURN_MS ago. */
     uint32_t threads = atomic_load(&worker->started), busy = 0;
     for (uint32_t i = 0; i < threads; i++)
         busy += worker->turns[i].ends_ms > now_ms;
 
-    /* Asking the kernel is slow, so stop as soon as the answer is known. */
+    /* Subtract those that are blocked, for example on the disk. Asking the kernel is slow, so stop as soon as the
+     * answer is known. */
     uint32_t runnable = 0;
     for (uint32_t i = 0; i < threads && busy >= worker->runnable_max && runnable < worker->runnable_max; i++) {
         if (worker->turns[i].ends_ms <= now_ms)
@@ -51,6 +56,7 @@ static struct list *wait_for_first(struct worker_pool *worker)
         if (first == NULL ? worker->must_end : has_processor(worker))
             return first;
 
+        /* Only one thread polls for a free processor. The others sleep until they are signalled. */
         if (first == NULL || worker->is_polled) {
             cond_wait(&worker->changed, &worker->lock);
         } else {
@@ -61,8 +67,8 @@ static struct list *wait_for_first(struct worker_pool *worker)
     }
 }
 
-/* Ends the thread's turn, waits for the next request and removes it from the queue. Returns NULL when the thread must
- * end. */
+/* Ends the thread's turn, waits for the next request and removes it from the queue. Returns NULL when the thread
+ * must end. number is the thread's index in the pool, and id its thread id in the kernel. */
 static struct exchange *take(struct worker_pool *worker, uint32_t number, int id)
 {
     mutex_lock(&worker->lock);
@@ -80,6 +86,7 @@ static struct exchange *take(struct worker_pool *worker, uint32_t number, int id
     return first == NULL ? NULL : request_at(first);
 }
 
+/* The main function of each thread of the pool. */
 static void serve(void *arg)
 {
     struct worker_pool *worker = arg;
@@ -119,6 +126,7 @@ void worker_stop(struct worker_pool *worker)
     worker->must_end = true;
     cond_broadcast(&worker->changed);
     mutex_unlock(&worker->lock);
+
     for (uint32_t i = 0; i < ARRAY_LEN(worker->threads); i++)
         thread_join(&worker->threads[i]);
     assert(list_is_empty(&worker->requests));
@@ -130,11 +138,16 @@ void worker_push(struct worker_pool *worker, struct exchange *ex)
 {
     mutex_lock(&worker->lock);
     ex->away_ms = clock_mono_ms();
+
+    /* Search from the end of the queue: overtake larger requests, but none that has waited OVERTAKE_MAX_MS. */
     struct list *before = worker->requests.previous;
     while (before != &worker->requests && size_of(request_at(before)) > size_of(ex) &&
            ex->away_ms - request_at(before)->away_ms < OVERTAKE_MAX_MS)
         before = before->previous;
+
+    /* Appending to a link of a circular list inserts in front of it, so this puts ex right after `before`. */
     list_append(before->next, &ex->wake_link);
+
     cond_signal(&worker->changed);
     mutex_unlock(&worker->lock);
 }
