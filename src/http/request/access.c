@@ -3,6 +3,7 @@
  * audit log and the access log. */
 #include "http/request/access.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -134,8 +135,9 @@ static bool fits_route(const struct route *route, unsigned access, const struct 
 /* If there is an admin listener, admin routes are served only there. */
 static bool is_on_wrong_listener(const struct request *req, unsigned access)
 {
-    return req->http->options.admin_listen[0] != '\0' && exchange_of(req)->listener != LISTENER_ADMIN &&
-           (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
+    bool has_admin_listener = req->http->options.admin_listen[0] != '\0';
+    bool is_only_for_admins = (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
+    return has_admin_listener && is_only_for_admins && exchange_of(req)->listener != LISTENER_ADMIN;
 }
 
 /* Identifies the caller, and checks it against `access`: roles, of which one is enough, and ACCESS_ flags. */
@@ -266,7 +268,9 @@ enum err access_check_again(struct request *req, struct why *why)
         return OK;
 
     enum err err = access_check(req, why);
-    return err == OK && req->channel.id.len > 0 ? access_check_channel(req, req->channel, why) : err;
+    if (err == OK && req->channel.id.len > 0)
+        err = access_check_channel(req, req->channel, why);
+    return err;
 }
 
 /* ---- audit log ------------------------------------------------------------------------------- */
@@ -343,12 +347,12 @@ static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret
     if (before != second && atomic_compare_exchange_strong(&access->line_second, &before, second))
         atomic_store(&access->lines, 0);
 
-    bool may = atomic_fetch_add(&access->lines, 1) < HTTP_ACCESS_LINES_MAX;
-    if (may)
-        *ret_left_out = atomic_exchange(&access->lines_left_out, 0);
-    else
+    if (atomic_fetch_add(&access->lines, 1) >= HTTP_ACCESS_LINES_MAX) {
         atomic_fetch_add(&access->lines_left_out, 1);
-    return may;
+        return false;
+    }
+    *ret_left_out = atomic_exchange(&access->lines_left_out, 0);
+    return true;
 }
 
 void access_log(const struct request *req, const char *remote, uint64_t now_us)
@@ -363,8 +367,9 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     if (req->route != NULL)
         method = exchange_of(req)->is_head ? "HEAD" : req->route->method;
     log_write(LOG_LEVEL_INFO, "access", left_out, "request",
-              " token=%s method=%s path=%s status=%d code=%s bytes=%llu us=%llu " ORIGIN_FIELDS " client=%s",
+              " token=%s method=%s path=%s status=%d code=%s bytes=%" PRIu64 " us=%" PRIu64 " " ORIGIN_FIELDS
+              " client=%s",
               req->caller.name == NULL ? "-" : req->caller.name, method, LOG_QUOTED(path_of(req, path)), req->status,
-              err_slug(req->err), (unsigned long long)exchange_of(req)->sent_bytes,
-              (unsigned long long)(now_us - req->started_us), ORIGIN_ARGS(req->id, req->trace), remote);
+              err_slug(req->err), exchange_of(req)->sent_bytes, now_us - req->started_us,
+              ORIGIN_ARGS(req->id, req->trace), remote);
 }

@@ -62,7 +62,8 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
 
     /* Keep only the valid statements. The next one overwrites a statement that is not valid. */
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        certificate.parts_count += take_part(req, &req->calls[i], arena, &parts[certificate.parts_count]);
+        if (take_part(req, &req->calls[i], arena, &parts[certificate.parts_count]))
+            certificate.parts_count++;
         node_call_free_result(&req->calls[i]);
     }
     if (certificate.parts_count == 0)

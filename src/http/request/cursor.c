@@ -7,7 +7,7 @@
 #include "base/hash.h"
 #include "text/base64.h"
 
-enum { CURSOR_VERSION = 1 };
+enum { CURSOR_VERSION = 1, CRC_BYTES = 4 };
 #define CURSOR_KEY 0x4c43555253000001ull
 
 uint64_t cursor_scope(const char *list, struct channel channel, struct bytes more)
@@ -44,11 +44,11 @@ void cursor_append(struct buf *buf, const struct cursor *cursor)
 enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, struct cursor *ret, struct why *why)
 {
     struct bytes raw;
-    if (!base64url_decode(text, arena, &raw) || raw.len < 5)
+    if (!base64url_decode(text, arena, &raw) || raw.len <= CRC_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a 'next_cursor' of this server");
 
-    struct reader tail = reader_of(bytes_of(raw.data + raw.len - 4, 4));
-    raw.len -= 4;
+    struct reader tail = reader_of(bytes_of(raw.data + raw.len - CRC_BYTES, CRC_BYTES));
+    raw.len -= CRC_BYTES;
     if (reader_le32(&tail) != crc32c(raw))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 

@@ -2,6 +2,7 @@
 /* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h). */
 #include "http/request/delete_parts.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -102,8 +103,8 @@ void delete_parts_held_begin(struct request *req, const struct delete_parts *par
 {
     char outcome[96] = "nothing was deleted";
     if (parts->deleted_count > 0)
-        snprintf(outcome, sizeof(outcome), "it was set during this request, which had deleted %llu of the messages",
-                 (unsigned long long)parts->deleted_count);
+        snprintf(outcome, sizeof(outcome),
+                 "it was set during this request, which had deleted %" PRIu64 " of the messages", parts->deleted_count);
     held_problem_begin(req, hold, outcome);
 }
 

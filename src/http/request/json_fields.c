@@ -2,6 +2,7 @@
 /* Parses JSON request bodies and reads their members, with errors that name the member (json_fields.h). */
 #include "http/request/json_fields.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -13,8 +14,8 @@ enum err json_fields_check(const struct request *req, const struct jvalue *objec
     const char *parameters = req->route->parameters;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next) {
         if (allowed != NULL && words_has(allowed, member->key)) {
-            if (member->kind != JVALUE_NULL || req->route->takes_null ||
-                bytes_is_equal(member->key, bytes_of_string("payload")))
+            bool may_be_null = req->route->takes_null || bytes_is_equal(member->key, bytes_of_string("payload"));
+            if (member->kind != JVALUE_NULL || may_be_null)
                 continue;
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' must not be null: leave it out", (int)member->key.len,
                            (const char *)member->key.data);
@@ -59,10 +60,11 @@ enum err json_fields_number(const struct jvalue *object, const char *name, uint6
     const struct jvalue *value = find(object, name);
     if (value == NULL)
         return OK;
-    if (value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < 0 || (uint64_t)value->integer < min ||
-        (uint64_t)value->integer > max)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to %llu", name,
-                       (unsigned long long)min, (unsigned long long)max);
+
+    bool is_whole = value->kind == JVALUE_NUMBER && value->is_integer && value->integer >= 0;
+    if (!is_whole || (uint64_t)value->integer < min || (uint64_t)value->integer > max)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %" PRIu64 " to %" PRIu64, name, min,
+                       max);
 
     *ret = (uint64_t)value->integer;
     if (ret_has != NULL)

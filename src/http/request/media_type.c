@@ -44,9 +44,18 @@ static struct slice take(const char **at, const char *end, char separator)
     return trim(first, (size_t)(found_at - first));
 }
 
-/* Returns how closely a media range of the Accept header, such as "text/csv", matches a media type: 3 exactly, 2 by
- * the part before the slash, 1 as the wildcard for all types, 0 not at all. */
-static int fit(struct slice range, enum media media)
+/* How closely a media range matches a media type. A higher value is more specific. */
+enum match {
+    MATCH_NONE,
+    MATCH_ANY,  /* the range is the wildcard for all types */
+    MATCH_TYPE, /* the part before the slash is equal, and a wildcard follows */
+    MATCH_EXACT
+};
+
+enum { FULL_QUALITY = 1000 }; /* q=1, in thousandths */
+
+/* Returns how closely a media range of the Accept header, such as "text/csv", matches a media type. */
+static enum match match_range(struct slice range, enum media media)
 {
     /* The usual name of each type, and another one that clients send. */
     static const char *const names[][2] = {
@@ -64,13 +73,16 @@ static int fit(struct slice range, enum media media)
     };
 
     if (is_text(range, "*/*"))
-        return 1;
+        return MATCH_ANY;
     const char *name = names[media][0];
     if (is_text(range, name) || is_text(range, names[media][1]))
-        return 3;
+        return MATCH_EXACT;
 
-    size_t type_len = (size_t)(strchr(name, '/') - name) + 1;
-    return range.len == type_len + 1 && range.at[type_len] == '*' && strncasecmp(range.at, name, type_len) == 0 ? 2 : 0;
+    size_t type_len = (size_t)(strchr(name, '/') - name) + 1; /* with the slash */
+    bool has_wildcard = range.len == type_len + 1 && range.at[type_len] == '*';
+    if (has_wildcard && strncasecmp(range.at, name, type_len) == 0)
+        return MATCH_TYPE;
+    return MATCH_NONE;
 }
 
 /* Reads "q=0.5" in thousandths. An invalid value counts as 1. Returns -1 for other parameters. */
@@ -80,17 +92,17 @@ static int quality(struct slice parameter)
         return -1;
 
     /* The first digit is worth 1000, the next one 100, and so on. */
-    int value = 0, scale = 1000;
+    int value = 0, scale = FULL_QUALITY;
     for (size_t i = 2; i < parameter.len && scale > 0; i++) {
         char c = parameter.at[i];
         if (c == '.')
             continue;
         if (c < '0' || c > '9')
-            return 1000;
+            return FULL_QUALITY;
         value += (c - '0') * scale;
         scale /= 10;
     }
-    return MIN(value, 1000);
+    return MIN(value, FULL_QUALITY);
 }
 
 /* Returns the quality, from 0 to 1000, that an Accept header gives to a media type. If several items of the header
@@ -98,21 +110,25 @@ static int quality(struct slice parameter)
 static int quality_of(const char *accept, enum media media)
 {
     const char *at = accept, *end = accept + strlen(accept);
-    int best_fit = 0, best_quality = 0;
+    enum match best_match = MATCH_NONE;
+    int best_quality = 0;
     while (at < end) {
         /* An item is a media range with optional parameters, like "text/csv;q=0.5". */
         struct slice item = take(&at, end, ',');
         const char *inner = item.at, *inner_end = item.at + item.len;
         struct slice range = take(&inner, inner_end, ';');
-        int q = 1000;
+        int q = FULL_QUALITY;
         while (inner < inner_end) {
             int found = quality(take(&inner, inner_end, ';'));
-            q = found >= 0 ? found : q;
+            if (found >= 0)
+                q = found;
         }
 
-        int fits = fit(range, media);
-        if (fits > best_fit || (fits == best_fit && fits > 0 && q > best_quality)) {
-            best_fit = fits;
+        enum match match = match_range(range, media);
+        if (match == MATCH_NONE)
+            continue;
+        if (match > best_match || (match == best_match && q > best_quality)) {
+            best_match = match;
             best_quality = q;
         }
     }
@@ -144,7 +160,8 @@ static bool has_foreign_charset(const char *at, const char *end)
         if (!has_prefix(parameter, "charset="))
             continue;
 
-        struct slice value = {parameter.at + 8, parameter.len - 8};
+        size_t name_len = strlen("charset=");
+        struct slice value = {parameter.at + name_len, parameter.len - name_len};
         if (value.len >= 2 && value.at[0] == '"')
             value = (struct slice){value.at + 1, value.len - 2};
         return !is_text(value, "utf-8") && !is_text(value, "utf8") && !is_text(value, "us-ascii");

@@ -84,9 +84,13 @@ enum err position_parse(struct bytes text, struct channel channel, struct msg_po
     struct arena arena;
     struct bytes raw;
     arena_init(&arena);
-    bool is_text = text.len <= POSITION_MAX_BYTES && base64url_decode(text, &arena, &raw) && raw.len > CRC_BYTES;
-    enum err err = is_text ? decode(raw, channel, ret, why)
-                           : why_set(why, ERR_BAD_POSITION, "this is not a position: use one from a page or a sync");
+
+    enum err err;
+    if (text.len <= POSITION_MAX_BYTES && base64url_decode(text, &arena, &raw) && raw.len > CRC_BYTES)
+        err = decode(raw, channel, ret, why);
+    else
+        err = why_set(why, ERR_BAD_POSITION, "this is not a position: use one from a page or a sync");
+
     arena_done(&arena);
     return err;
 }
@@ -97,5 +101,7 @@ enum err position_check(const struct msg_change *change, struct why *why)
         return why_set(why, change->err,
                        "the position is from before a restore, or of another cluster: "
                        "drop the copy of this channel, and read it without a position");
-    return change->is_behind ? why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot") : OK;
+    if (change->is_behind)
+        return why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot");
+    return OK;
 }

@@ -2,6 +2,7 @@
 /* Parses the query string and reads its parameters, with errors that name the parameter (query.h). */
 #include "http/request/query.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -116,8 +117,9 @@ enum err query_number(const struct query *query, const char *name, uint64_t min,
     if (!query_find(query, name, &text))
         return OK;
     if (!number_parse(text, max, &value) || value < min)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be a whole number from %llu to %llu", name,
-                       shown(text), (const char *)text.data, (unsigned long long)min, (unsigned long long)max);
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'%s' is '%.*s', but must be a whole number from %" PRIu64 " to %" PRIu64, name, shown(text),
+                       (const char *)text.data, min, max);
     *ret = value;
     return OK;
 }

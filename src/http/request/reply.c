@@ -172,7 +172,9 @@ const char *reply_detail(enum err err, const struct why *why)
 {
     if (err_kind(err) == ERR_KIND_BROKEN)
         return "internal error; search the server's log for this request id";
-    return why != NULL && why->err == err && why->text[0] != '\0' ? why->text : err_sentence(err);
+    if (why != NULL && why->err == err && why->text[0] != '\0')
+        return why->text;
+    return err_sentence(err);
 }
 
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why)

@@ -142,7 +142,9 @@ enum err request_check_memory(struct request *req, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
     uint64_t bytes = exchange_memory(ex);
-    return ex->has_written || bytes <= ex->held_bytes ? OK : inflight_take(ex, bytes, why);
+    if (ex->has_written || bytes <= ex->held_bytes)
+        return OK;
+    return inflight_take(ex, bytes, why);
 }
 
 void request_free_body(struct request *req)
@@ -178,5 +180,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
 bool request_should_yield(const struct request *req)
 {
     const struct exchange *ex = exchange_of(req);
-    return ex->is_away ? clock_mono_ms() - ex->away_ms >= HTTP_AWAY_MS : clock_mono_ms() - *ex->turn_ms >= HTTP_TURN_MS;
+    if (ex->is_away)
+        return clock_mono_ms() - ex->away_ms >= HTTP_AWAY_MS;
+    return clock_mono_ms() - *ex->turn_ms >= HTTP_TURN_MS;
 }

@@ -50,8 +50,9 @@ enum err slot_commands_check_busy(struct node_call *call)
     if (call->err != OK || !call->result->job.is_busy)
         return call->err;
     node_call_free_result(call);
-    return call->err = why_set(&call->why, ERR_BUSY,
-                               "too many jobs, or jobs with too many users, are deleting messages now: retry later");
+    call->err = why_set(&call->why, ERR_BUSY,
+                        "too many jobs, or jobs with too many users, are deleting messages now: retry later");
+    return call->err;
 }
 
 /* Runs when the calls of a group have ended. Goes on with the next group, sends the command again to the slots that
@@ -81,9 +82,10 @@ static void group_done(struct request *req)
      * applied it, the request waits for busy slots instead of failing. */
     uint32_t applied = state->at - state->open_count;
     uint64_t now_ms = clock_mono_ms();
+    bool may_retry = are_busy && applied > 0 && now_ms < state->until_ms;
     if (failed == NULL)
         send_group(req);
-    else if (are_busy && applied > 0 && now_ms < state->until_ms && !http_is_stopping(req->http))
+    else if (may_retry && !http_is_stopping(req->http))
         request_wait_until(req, now_ms + PAUSE_MS, send_open);
     else
         refuse(req, failed, applied);
@@ -109,8 +111,9 @@ static void send_group(struct request *req)
         return;
     }
 
-    for (state->open_count = 0; state->at < state->end && state->open_count < state->group_size; state->at++)
-        state->open[state->open_count++] = state->at;
+    state->open_count = 0;
+    while (state->at < state->end && state->open_count < state->group_size)
+        state->open[state->open_count++] = state->at++;
     state->until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     send_open(req);
 }

@@ -46,13 +46,18 @@ static void prepare(struct request *req, struct slot_scan *scan, uint32_t slot)
     call->read.queries_count = 1;
 }
 
+static bool is_page_full(const struct request *req, const struct slot_scan *scan)
+{
+    return scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
+}
+
 /* Visits the slots of the current group until the page is full, then finishes or starts the next group. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
     struct why why = {.err = OK};
     while (scan->at < scan->group_end) {
-        if (scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES) {
+        if (is_page_full(req, scan)) {
             scan->more = true; /* even if a slot has just ended, because later slots may have items */
             break;
         }
@@ -70,10 +75,9 @@ static void visit_group(struct request *req)
         }
 
         /* If the slot has more items in this node's store, the next iteration reads them without a new call. */
-        bool is_full = scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
         if (!scan->more) {
             scan->at++;
-        } else if (is_elsewhere && !is_full) { /* ask the other node for the slot's next items */
+        } else if (is_elsewhere && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */
             prepare(req, scan, scan->at);
             request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, group_asked);
             return;

@@ -35,7 +35,10 @@ static enum err read_here(struct request *req, struct stream_query *reader, stru
     struct node *node = http_node(req->http);
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < reader->queries_count; i++)
-        err = (ex->is_away ? node_ask : node_try_ask)(node, &reader->queries[i], &ex->part, &reader->answers[i], why);
+        if (ex->is_away)
+            err = node_ask(node, &reader->queries[i], &ex->part, &reader->answers[i], why);
+        else
+            err = node_try_ask(node, &reader->queries[i], &ex->part, &reader->answers[i], why);
     return err;
 }
 
@@ -77,6 +80,24 @@ static bool may_have_payloads(const struct stream_query *reader)
     return change->messages_count > 0 || change->edited_count > 0;
 }
 
+/* Runs the queries on this node's store, without a READ call. Sets reader->by_call if the result cannot be used, and a
+ * call must read the part again. */
+static enum err read_without_call(struct request *req, struct stream_query *reader, struct why *why)
+{
+    struct node *node = http_node(req->http);
+
+    /* A read can take long, so the replica must be current both before and after it. */
+    bool was_current = node_is_current(node, req->slot);
+    enum err err = read_here(req, reader, why);
+    bool is_current = was_current && node_is_current(node, req->slot);
+    reader->served_by = node_self(node);
+
+    /* A replica that is not current may have missed a delete, so its messages must not be sent. */
+    bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
+    reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
+    return err;
+}
+
 enum err stream_query_read(struct request *req, struct stream_query *reader, bool *ret_waits, struct why *why)
 {
     enum err err = OK;
@@ -85,19 +106,9 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
     if (reader->is_calling) {
         err = finish_call(req, reader, why);
     } else {
-        if (!reader->by_call) {
-            /* A read can take long, so the replica must be current both before and after it. */
-            bool was_current = node_is_current(http_node(req->http), req->slot);
-            err = read_here(req, reader, why);
-            bool is_current = was_current && node_is_current(http_node(req->http), req->slot);
-
-            reader->served_by = node_self(http_node(req->http));
-
-            /* A replica that is not current may have missed a delete, so its messages must not be sent. */
-            bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
-            reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
-        }
-        if (reader->by_call)
+        if (!reader->by_call)
+            err = read_without_call(req, reader, why);
+        if (reader->by_call) /* read_without_call may just have set it */
             start_call(req, reader);
     }
 

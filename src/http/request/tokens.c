@@ -120,9 +120,10 @@ static bool is_name(struct bytes text)
         return false;
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i], lower = c | 0x20;
-        bool is_plain = (lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' ||
-                        c == '@' || c == '+';
-        if (!is_plain)
+        bool is_letter = lower >= 'a' && lower <= 'z';
+        bool is_digit = c >= '0' && c <= '9';
+        bool is_sign = c == '.' || c == '_' || c == '-' || c == '@' || c == '+';
+        if (!is_letter && !is_digit && !is_sign)
             return false;
     }
     return true;
@@ -136,8 +137,9 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
         if (c == '%') {
-            int high = i + 2 < text.len ? number_hex_digit(text.data[i + 1]) : -1;
-            int low = i + 2 < text.len ? number_hex_digit(text.data[i + 2]) : -1;
+            if (i + 2 >= text.len)
+                return false;
+            int high = number_hex_digit(text.data[i + 1]), low = number_hex_digit(text.data[i + 2]);
             if (high < 0 || low < 0)
                 return false;
             c = (uint8_t)(high << 4 | low);
@@ -449,7 +451,7 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
 
     /* Append the random bytes in base 32, five bits for each character. */
     static const char alphabet[] = "0123456789abcdefghjkmnpqrstvwxyz";
-    unsigned bits = 0, held = 0;
+    unsigned bits = 0, held = 0; /* `bits` has `held` bits that are not written yet */
     for (size_t i = 0; i < sizeof(random) || held > 0;) {
         if (held < 5 && i < sizeof(random)) {
             bits = bits << 8 | random[i++];

@@ -28,11 +28,14 @@ struct address_key address_key_of(const struct sockaddr *address)
         memcpy(ret.bytes + 1, &((const struct sockaddr_in *)(const void *)address)->sin_addr, 4);
     } else if (address->sa_family == AF_INET6) {
         const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
-
-        /* An IPv6 listener sees an IPv4 client as ::ffff:a.b.c.d. It counts as that IPv4 address. */
-        bool is_mapped = IN6_IS_ADDR_V4MAPPED(v6);
-        ret.bytes[0] = is_mapped ? 4 : 6;
-        memcpy(ret.bytes + 1, v6->s6_addr + (is_mapped ? 12 : 0), is_mapped ? 4 : 8);
+        if (IN6_IS_ADDR_V4MAPPED(v6)) {
+            /* An IPv6 listener sees an IPv4 client as ::ffff:a.b.c.d. It counts as that IPv4 address. */
+            ret.bytes[0] = 4;
+            memcpy(ret.bytes + 1, v6->s6_addr + 12, 4);
+        } else {
+            ret.bytes[0] = 6;
+            memcpy(ret.bytes + 1, v6->s6_addr, 8);
+        }
     }
     return ret;
 }

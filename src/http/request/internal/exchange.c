@@ -94,10 +94,13 @@ void exchange_read_ahead(struct exchange *ex)
     struct request *req = &ex->req;
     for (uint32_t i = 0; i < req->calls_count; i++)
         ex->needs_disk |= reads_here(&req->calls[i]);
+    if (!ex->needs_disk)
+        return;
 
     /* The event loop tries only the few queries of a single call. */
     uint32_t count = req->call.read.queries_count;
-    if (!ex->needs_disk || req->is_long || req->calls != &req->call || count > EXCHANGE_ANSWERS_MAX)
+    bool is_single_call = req->calls == &req->call;
+    if (req->is_long || !is_single_call || count > EXCHANGE_ANSWERS_MAX)
         return;
 
     /* If any row is not in memory, give up: needs_disk stays set, and a disk-read thread runs all queries. */
@@ -170,7 +173,8 @@ bool exchange_count_reader(struct exchange *ex)
 
     /* Count first and undo it on failure, so that two threads cannot both take the last place. */
     bool is_below_limit = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
-    if (atomic_fetch_add(&ex->address->readers, 1) < address_share(max) && is_below_limit)
+    bool is_below_share = atomic_fetch_add(&ex->address->readers, 1) < address_share(max);
+    if (is_below_limit && is_below_share)
         return true;
     uncount_reader(ex);
     return false;

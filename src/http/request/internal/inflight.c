@@ -6,6 +6,8 @@
  * exceed its share. That excess does not count against the other addresses. */
 #include "http/request/internal/inflight.h"
 
+#include <inttypes.h>
+
 #include "http/request/limits.h"
 
 /* Recomputes by how much the request's address exceeds its share, and adjusts the server's sum of these excesses.
@@ -16,7 +18,8 @@ static void update_excess(struct exchange *ex)
     uint64_t share = address_share(HTTP_TUNED(ex->req.http, max_inflight_bytes)), bytes;
     do {
         bytes = atomic_load(&address->bytes);
-        uint64_t excess = bytes - MIN(bytes, share), old = atomic_exchange(&address->excess_bytes, excess);
+        uint64_t excess = bytes - MIN(bytes, share);
+        uint64_t old = atomic_exchange(&address->excess_bytes, excess);
         if (excess != old)
             atomic_fetch_add(&ex->req.http->excess_bytes, excess - old);
     } while (atomic_load(&address->bytes) != bytes);
@@ -59,26 +62,41 @@ static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t held, uint64_t bytes, 
     do {
         *ret_others = used - held;
         bool fits = *ret_others < max && bytes <= max - *ret_others;
-        if (!fits && !(can_be_alone && *ret_others == 0))
+        bool is_exempt = can_be_alone && *ret_others == 0;
+        if (!fits && !is_exempt)
             return false;
     } while (!atomic_compare_exchange_weak(sum, &used, *ret_others + (MAX(bytes, held))));
     return true;
 }
 
+/* Returns ERR_BUSY with a text that says who uses the memory. remark is added to the first sentence. */
+static enum err refuse_shared(const char *who, uint64_t used, uint64_t max, const char *remark, struct why *why)
+{
+    return why_set(why, ERR_BUSY,
+                   "%s use %" PRIu64 " of the %" PRIu64 " bytes allowed by 'http.max_inflight_bytes'%s; retry later",
+                   who, used, max, remark);
+}
+
 /* Takes memory from the budget of all clients, `http.max_inflight_bytes`. */
 static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
 {
-    uint64_t max = HTTP_TUNED(ex->req.http, max_inflight_bytes), others;
-    uint64_t held = ex->held_bytes, excess = atomic_load(&ex->req.http->excess_bytes);
-    bool is_all = !raise_sum(&ex->req.http->inflight_bytes, held, bytes, max + excess, false, &others);
-    if (!is_all && raise_sum(&ex->address->bytes, held, bytes, address_share(max), true, &others))
-        return OK;
-    if (!is_all && bytes > held)
-        atomic_fetch_sub(&ex->req.http->inflight_bytes, bytes - held);
-    return why_set(why, ERR_BUSY, "%s use %llu of the %llu bytes allowed by 'http.max_inflight_bytes'%s; retry later",
-                   is_all ? "requests and replies" : "requests and replies of this client address",
-                   (unsigned long long)others, (unsigned long long)max,
-                   is_all ? "" : ", and the last quarter is for others");
+    struct http_shared *http = ex->req.http;
+    uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
+    uint64_t held = ex->held_bytes, others;
+
+    /* Reserve the bytes in the server's budget first. What addresses use above their share does not count. */
+    uint64_t excess = atomic_load(&http->excess_bytes);
+    if (!raise_sum(&http->inflight_bytes, held, bytes, max + excess, false, &others))
+        return refuse_shared("requests and replies", others, max, "", why);
+
+    /* One address gets only three quarters, so that it cannot lock out the others. Its only request may be larger. */
+    if (!raise_sum(&ex->address->bytes, held, bytes, address_share(max), true, &others)) {
+        if (bytes > held)
+            atomic_fetch_sub(&http->inflight_bytes, bytes - held);
+        return refuse_shared("requests and replies of this client address", others, max,
+                             ", and the last quarter is for others", why);
+    }
+    return OK;
 }
 
 static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
@@ -86,8 +104,8 @@ static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *
     uint64_t others;
     if (raise_sum(&ex->req.http->anonymous_bytes, ex->held_bytes, bytes, HTTP_ANONYMOUS_BYTES, false, &others))
         return OK;
-    return why_set(why, ERR_BUSY, "requests without a token use %llu of their %d bytes; retry later",
-                   (unsigned long long)others, HTTP_ANONYMOUS_BYTES);
+    return why_set(why, ERR_BUSY, "requests without a token use %" PRIu64 " of their %d bytes; retry later", others,
+                   HTTP_ANONYMOUS_BYTES);
 }
 
 static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
