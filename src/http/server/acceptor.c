@@ -68,8 +68,12 @@ static struct loop *choose_loop(struct http *http, bool is_crowded)
     struct loop *ret = &http->loops[0];
     for (uint32_t i = 1; i < http->loops_count; i++) {
         struct loop *loop = &http->loops[i];
-        if (is_crowded ? atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count)
-                       : atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count))
+        bool is_better;
+        if (is_crowded)
+            is_better = atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count);
+        else
+            is_better = atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count);
+        if (is_better)
             ret = loop;
     }
     return ret;
@@ -154,22 +158,30 @@ void acceptor_accept(struct loop *loop, enum source source)
     }
 }
 
-/* Resumes accepting once a listener is below its limit again. When the server stops, closes the listeners instead.
- * Clients in the kernel's queue are accepted first, within the limit, because they may have sent a request. */
+/* Closes the listeners at shutdown. Clients in the kernel's queue are accepted first, within the limit, because they
+ * may have sent a request. */
+static void close_listeners(struct loop *loop)
+{
+    struct http *http = loop->http;
+    for (int i = 0; i < LISTENERS; i++) {
+        if (http->listeners[i].fd < 0)
+            continue;
+        while (can_accept(http, i) && accept_one(loop, i))
+            continue;
+
+        watch_listener(loop, i, false);
+        close(http->listeners[i].fd);
+        http->listeners[i].fd = -1;
+    }
+    atomic_store(&http->has_closed_listeners, true);
+}
+
+/* Resumes accepting once a listener is below its limit again. When the server stops, closes the listeners instead. */
 void acceptor_update(struct loop *loop)
 {
     struct http *http = loop->http;
     if (http_is_stopping(&http->shared)) {
-        for (int i = 0; i < LISTENERS; i++) {
-            if (http->listeners[i].fd < 0)
-                continue;
-            while (can_accept(http, i) && accept_one(loop, i))
-                continue;
-            watch_listener(loop, i, false);
-            close(http->listeners[i].fd);
-            http->listeners[i].fd = -1;
-        }
-        atomic_store(&http->has_closed_listeners, true);
+        close_listeners(loop);
         return;
     }
 

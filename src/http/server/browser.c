@@ -70,9 +70,12 @@ static bool is_known_host(const struct http *http, const char *host)
     if (strlen(host) >= HOST_NAME_SIZE)
         return false;
 
-    return !name_of(host, name) ||
-           (strchr(name, '.') == NULL || has_name(http->address, name) || has_name(http->admin_address, name) ||
-            is_origin(&http->cors, name) || is_member(http, name));
+    if (!name_of(host, name)) /* an IP address */
+        return true;
+    if (strchr(name, '.') == NULL)
+        return true;
+    return has_name(http->address, name) || has_name(http->admin_address, name) || is_origin(&http->cors, name) ||
+           is_member(http, name);
 }
 
 /* Returns false if a browser has sent the request for a page of another origin. Sec-Fetch-Site says so directly.

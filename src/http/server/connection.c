@@ -20,13 +20,17 @@ void connection_set_deadline(struct exchange *ex, uint64_t timeout_ms)
 void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t timeout_ms)
 {
     struct connection *connection = connection_with(ex);
-    uint64_t last_ms = connection->loop->now_ms + timeout_ms;
-    uint64_t least_per_s = places_are_full(connection->loop->http, connection->exchange.listener)
-                               ? HTTP_MIN_BYTES_PER_S_FULL
-                               : HTTP_MIN_BYTES_PER_S;
 
-    uint64_t later_ms = connection->deadline_ms + bytes * 1000 / least_per_s;
-    connection->deadline_ms = connection->deadline_ms == 0 || later_ms > last_ms ? last_ms : later_ms;
+    /* The bytes earn as much time as the slowest allowed client would need for them. */
+    bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
+    uint64_t least_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
+    uint64_t earned_ms = bytes * 1000 / least_per_s;
+
+    uint64_t latest_ms = connection->loop->now_ms + timeout_ms;
+    if (connection->deadline_ms == 0) /* it had no deadline */
+        connection->deadline_ms = latest_ms;
+    else
+        connection->deadline_ms = MIN(connection->deadline_ms + earned_ms, latest_ms);
 }
 
 void connection_end_idle(struct connection *connection)
@@ -162,7 +166,8 @@ void connection_trim_lobbies(struct loop *loop)
             /* A new connection gets some time to send its head. Come back when that is over. */
             uint64_t due_ms = connection->idle_since_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
-                loop->next_trim_ms = loop->next_trim_ms == 0 ? due_ms : MIN(loop->next_trim_ms, due_ms);
+                if (loop->next_trim_ms == 0 || due_ms < loop->next_trim_ms)
+                    loop->next_trim_ms = due_ms;
                 break;
             }
             count_refusal(connection);
@@ -193,7 +198,11 @@ void connection_watch_client(struct connection *connection)
 static void close_abandoned(struct loop *loop)
 {
     struct epoll_event events[128];
-    for (int count; (count = epoll_wait(loop->hangups_fd, events, ARRAY_LEN(events), 0)) > 0;) {
+    for (;;) {
+        int count = epoll_wait(loop->hangups_fd, events, ARRAY_LEN(events), 0);
+        if (count <= 0)
+            return;
+
         for (int i = 0; i < count; i++) {
             struct connection *connection = events[i].data.ptr;
             connection->has_hung_up = true;

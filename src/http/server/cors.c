@@ -38,9 +38,12 @@ void cors_done(struct cors *cors)
 /* Returns the value of Access-Control-Allow-Origin, or NULL. */
 static const char *allowed(const struct cors *cors, const struct request *req)
 {
-    const char *origin = req->headers.has_two_origins ? NULL : req->headers.origin;
-    if (origin == NULL || cors->is_any)
-        return origin == NULL ? NULL : "*";
+    const char *origin = req->headers.origin;
+    if (origin == NULL || req->headers.has_two_origins)
+        return NULL;
+    if (cors->is_any)
+        return "*";
+
     for (uint32_t i = 0; i < cors->count; i++)
         if (strcmp(cors->origins[i], origin) == 0)
             return cors->origins[i];
@@ -66,8 +69,8 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
 
     /* Before some cross-origin requests, a browser asks with OPTIONS what it may send (a "preflight"). */
-    bool is_preflight =
-        req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL && req->headers.asks_method;
+    bool is_options_reply = req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL;
+    bool is_preflight = is_options_reply && req->headers.asks_method;
     if (!is_preflight) {
         ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed};
         return count;

@@ -4,6 +4,7 @@
  * The stages are NEW (the headers were read), then BODY, then WAITING each time that a handler waits, then REPLIED.
  * After an error, DISCARD takes the place of BODY: the body is still read, so that the client sees the reply. During
  * long work on another thread (worker.c), the stage is AWAY and the connection is suspended. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "http/request/reply.h"
@@ -181,47 +182,81 @@ static bool needs_memory(const struct exchange *ex)
     return ex->caller_kind != CALLER_ANONYMOUS || request_is_always_served(&ex->req);
 }
 
+/* Reads the head, finds the route, and checks the request against it. Errors are described in req.early_why. */
+static enum err check_head(struct exchange *ex, const char *method, const char *version)
+{
+    struct request *req = &ex->req;
+    enum err err = head_read(ex, method, version, &req->early_why);
+    request_set_id(req);
+    if (err != OK) {
+        ex->must_close = true;                 /* it is unknown where the next request begins */
+        request_find_route(req, method, NULL); /* only for the format of the error */
+        return err;
+    }
+
+    err = request_read_head(req, method, &req->early_why);
+    if (err != OK)
+        return err;
+    return browser_check(loop_of(ex)->http, req, &req->early_why);
+}
+
+/* Checks that the server can take a valid request now. This comes before the body is read, while a refusal is still
+ * cheap. Errors are described in req.early_why. */
+static enum err admit(struct exchange *ex)
+{
+    struct request *req = &ex->req;
+    if (connection_with(ex)->place.kind == PLACE_LOBBY) {
+        enum err err = connection_leave_lobby(connection_with(ex), &req->early_why);
+        if (err != OK)
+            return err;
+    }
+
+    if (http_is_stopping(req->http) && !request_is_always_served(req))
+        return why_set(&req->early_why, ERR_STOPPING, "the server is stopping");
+    if (req->route != NULL && req->route->needs_queue_space && node_refuses_command(req->http->node))
+        return why_set(&req->early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
+    if (needs_memory(ex))
+        return inflight_take(ex, 0, &req->early_why);
+    return OK;
+}
+
+/* Returns whether a refused request gets its reply at once. Otherwise its body is read and discarded first, so that the
+ * client sees the reply and can use the connection again. */
+static bool must_refuse_at_once(const struct exchange *ex)
+{
+    const struct request_headers *headers = &ex->req.headers;
+    if (ex->must_close)
+        return true;
+
+    bool has_body = headers->is_chunked || headers->content_length > 0;
+    if (!has_body)
+        return false;
+
+    /* A client that waits for "100 Continue" has not sent its body yet. */
+    return headers->expects_continue || headers->content_length > ex->max_discarded_bytes;
+}
+
 /* Checks a request whose headers have arrived, and decides whether its body is collected or discarded. */
 static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
 {
-    if (connection_with(ex)->is_closing)
+    struct connection *connection = connection_with(ex);
+    if (connection->is_closing)
         return MHD_NO; /* the client could not receive the reply */
-    connection_end_idle(connection_with(ex));
+    connection_end_idle(connection);
 
-    enum err err = head_read(ex, method, version, &ex->req.early_why);
-    ex->must_close |= err != OK;
-    request_set_id(&ex->req);
-    if (err == OK)
-        err = request_read_head(&ex->req, method, &ex->req.early_why);
-    else
-        request_find_route(&ex->req, method, NULL); /* only for the format of the error */
-    if (err == OK)
-        err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
-
+    /* A refused request needs its kind of caller too, because the memory of its reply is counted. */
+    enum err err = check_head(ex, method, version);
     ex->caller_kind = classify_caller(&ex->req);
-    if (err == OK && connection_with(ex)->place.kind == PLACE_LOBBY)
-        err = connection_leave_lobby(connection_with(ex), &ex->req.early_why);
-    ex->must_close |= connection_with(ex)->place.kind != PLACE_CLIENT; /* other places are for one request */
-
-    if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
-        err = why_set(&ex->req.early_why, ERR_STOPPING, "the server is stopping");
-    /* Refuse the request before its body is read, while that is still cheap. */
-    if (err == OK && ex->req.route != NULL && ex->req.route->needs_queue_space &&
-        node_refuses_command(ex->req.http->node))
-        err = why_set(&ex->req.early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
-    if (err == OK && needs_memory(ex))
-        err = inflight_take(ex, 0, &ex->req.early_why);
+    if (err == OK)
+        err = admit(ex);
+    ex->must_close |= connection->place.kind != PLACE_CLIENT; /* other places are for one request */
 
     ex->req.early = err;
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
-    bool has_body = ex->req.headers.is_chunked || ex->req.headers.content_length > 0;
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
 
-    /* A refused request normally gets its reply after its body was discarded. Reply at once if the connection closes
-     * anyway, if the client waits for "100 Continue", or if the body is too large to discard. */
-    if (err != OK && (ex->must_close || (has_body && (ex->req.headers.expects_continue ||
-                                                      ex->req.headers.content_length > ex->max_discarded_bytes)))) {
+    if (err != OK && must_refuse_at_once(ex)) {
         ex->must_close = true;
         return run(ex, refuse_run);
     }
@@ -245,8 +280,11 @@ static void reserve_body(struct exchange *ex, size_t len)
     struct buf *body = &ex->body_buf;
     uint64_t whole = ex->req.headers.content_length;
     bool is_growing = body->len + len > body->capacity;
-    if (is_growing && body->len >= BODY_FIRST_BYTES && whole > body->len + len &&
-        whole <= HTTP_TUNED(ex->req.http, max_body_bytes))
+    if (!is_growing || body->len < BODY_FIRST_BYTES)
+        return;
+
+    bool has_more_to_come = whole > body->len + len;
+    if (has_more_to_come && whole <= HTTP_TUNED(ex->req.http, max_body_bytes))
         buf_reserve(body, (size_t)whole - body->len);
 }
 
@@ -254,8 +292,9 @@ static void reserve_body(struct exchange *ex, size_t len)
  * bodies would occupy this event loop and slow down all others. */
 static void pause_body(struct exchange *ex, size_t len)
 {
-    if (ex->received_bytes / BODY_STEP_BYTES == (ex->received_bytes - len) / BODY_STEP_BYTES ||
-        ex->received_bytes == ex->req.headers.content_length)
+    bool has_passed_step = ex->received_bytes / BODY_STEP_BYTES != (ex->received_bytes - len) / BODY_STEP_BYTES;
+    bool is_complete = ex->received_bytes == ex->req.headers.content_length;
+    if (!has_passed_step || is_complete)
         return;
 
     MHD_suspend_connection(connection_with(ex)->handle);
@@ -275,8 +314,8 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
     if (ex->stage == REQUEST_BODY) {
         enum err err = OK;
         if (ex->received_bytes > max)
-            err = why_set(&ex->req.early_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %llu",
-                          (unsigned long long)max);
+            err = why_set(&ex->req.early_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
+                          max);
         else
             err = inflight_take(ex, ex->received_bytes, &ex->req.early_why);
         if (err == OK) {
@@ -315,8 +354,11 @@ static bool can_continue(struct exchange *ex)
 {
     if (ex->req.is_reader)
         ex->req.early = access_check_again(&ex->req, &ex->req.early_why);
-    if (ex->req.early == OK && request_can_be_refused(&ex->req) && ex->req.calls_count > 0 &&
-        ex->req.calls[0].kind == NODE_CALL_READ)
+    if (ex->req.early != OK)
+        return false;
+
+    bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
+    if (has_read && request_can_be_refused(&ex->req))
         ex->req.early = inflight_take(ex, 0, &ex->req.early_why);
     return ex->req.early == OK;
 }

@@ -173,14 +173,21 @@ static const char *trim(struct exchange *ex, const char *name, const char *value
     return arena_string(&ex->req.arena, bytes_of(value, kept));
 }
 
+/* Returns whether a header line is well-formed. A name that is shorter than name_len has a NUL in it. */
+static bool is_good_header(const char *name, size_t name_len, const char *value, size_t value_len)
+{
+    if (value == NULL || has_control(value, value_len))
+        return false;
+    return strlen(name) == name_len && is_token(name) && !hides_framing(name);
+}
+
 /* Callback of the library for each header line. Checks the line, and stores the header. */
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name, size_t name_len,
                                  const char *value, size_t value_len)
 {
     struct head_scan *head = cls;
     (void)kind;
-    if (value == NULL || strlen(name) != name_len || !is_token(name) || hides_framing(name) ||
-        has_control(value, value_len)) {
+    if (!is_good_header(name, name_len, value, value_len)) {
         head->is_malformed = true;
         return MHD_NO; /* ends the iteration */
     }
@@ -216,9 +223,11 @@ static enum err check_size(const struct head_scan *head, const char *method, str
 
     /* The head begins at `method`, and must end with one empty line after the last header. */
     bool has_gap = head->has_gap || head->next + LINE_END - (uintptr_t)method != size;
-
     head->ex->must_close |= has_gap || size != usual_size;
-    if ((has_gap || size > usual_size) && strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
+
+    bool may_be_cut = has_gap || size > usual_size;
+    bool only_reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
+    if (may_be_cut && !only_reads)
         return why_set(why, ERR_BAD_REQUEST,
                        "the head must not have folded lines, NULs, or several blanks after a "
                        "colon or in the request line");

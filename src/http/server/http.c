@@ -125,7 +125,8 @@ static struct http *new_http(const struct http_options *options, struct node *no
 enum err http_start(const struct http_options *options, struct node *node, struct http **ret_http, struct why *why)
 {
     options_assert(options);
-    if (options_has_tls(options) != (options->tls_key != NULL && options->tls_key[0] != '\0'))
+    bool has_key = options->tls_key != NULL && options->tls_key[0] != '\0';
+    if (options_has_tls(options) != has_key)
         return why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
 
     struct http *http = new_http(options, node);

@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <stdio.h>
@@ -41,17 +42,26 @@ static bool split_address(const char *text, char *ret_host, char *ret_port, size
     return host_len > 0 && number_parse(bytes_of_string(ret_port), UINT16_MAX, &port);
 }
 
-/* Returns a socket that listens on this address, or -1 with errno set. An IPv6 socket also accepts IPv4 clients. */
-static int try_listen(const struct addrinfo *info)
+/* Makes a new socket listen on this address. Returns false, with errno set, if that fails. */
+static bool bind_and_listen(int fd, const struct addrinfo *info)
 {
     int one = 1, zero = 0;
+    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) != 0)
+        return false;
+
+    /* An IPv6 socket also accepts IPv4 clients. */
+    if (info->ai_family == AF_INET6 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero)) != 0)
+        return false;
+    return bind(fd, info->ai_addr, info->ai_addrlen) == 0 && listen(fd, LISTEN_BACKLOG) == 0;
+}
+
+/* Returns a socket that listens on this address, or -1 with errno set. */
+static int try_listen(const struct addrinfo *info)
+{
     int fd = socket(info->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
-
-    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) == 0 &&
-        (info->ai_family != AF_INET6 || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero)) == 0) &&
-        bind(fd, info->ai_addr, info->ai_addrlen) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
+    if (bind_and_listen(fd, info))
         return fd;
 
     int fault = errno;
@@ -115,14 +125,14 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
 void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE])
 {
     char host[INET6_ADDRSTRLEN] = "";
+    bool is_v4 = address != NULL && address->sa_family == AF_INET;
     bool is_v6 = address != NULL && address->sa_family == AF_INET6;
     const struct sockaddr_in6 *v6 = (const void *)address;
     const struct sockaddr_in *v4 = (const void *)address;
 
     if (is_v6 && inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof(host)) != NULL)
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "[%s]:%u", host, ntohs(v6->sin6_port));
-    else if (address != NULL && address->sa_family == AF_INET &&
-             inet_ntop(AF_INET, &v4->sin_addr, host, sizeof(host)) != NULL)
+    else if (is_v4 && inet_ntop(AF_INET, &v4->sin_addr, host, sizeof(host)) != NULL)
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "%s:%u", host, ntohs(v4->sin_port));
     else
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "-");
@@ -142,7 +152,7 @@ uint32_t listen_raise_limit(uint32_t max_connections)
     uint64_t left = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
     uint32_t allowed = (uint32_t)MIN(left * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);
     log_warn("http", "the limit of open files is too low for 'http.max_connections'",
-             "limit=%llu needed=%llu max_connections=%u allowed=%u", (unsigned long long)limit,
-             (unsigned long long)needed, max_connections, allowed);
+             "limit=%" PRIu64 " needed=%" PRIu64 " max_connections=%u allowed=%u", limit, needed, max_connections,
+             allowed);
     return allowed;
 }

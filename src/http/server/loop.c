@@ -129,9 +129,13 @@ static bool is_in_use(const struct loop *loop)
  * it decrements `waiting`, so the other order could miss the request. */
 static bool is_over(struct loop *loop)
 {
-    return atomic_load(&loop->http->must_end) && atomic_load(&loop->mailbox.waiting) == 0 &&
-           mailbox_is_empty(&loop->mailbox) && loop->sleepers.next == &loop->sleepers && watch_is_empty(&loop->watch) &&
-           !is_in_use(loop);
+    if (!atomic_load(&loop->http->must_end))
+        return false;
+    if (atomic_load(&loop->mailbox.waiting) != 0 || !mailbox_is_empty(&loop->mailbox))
+        return false;
+    if (!list_is_empty(&loop->sleepers) || !watch_is_empty(&loop->watch))
+        return false;
+    return !is_in_use(loop);
 }
 
 void loop_run(void *arg)

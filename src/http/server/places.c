@@ -36,7 +36,9 @@ static atomic_uint *address_count(const struct place *place)
 {
     if (place->kind == PLACE_LOBBY)
         return &place->address->in_lobby;
-    return place->kind == PLACE_CLIENT && place->listener == LISTENER_MAIN ? &place->address->connections : NULL;
+    if (place->kind == PLACE_CLIENT && place->listener == LISTENER_MAIN)
+        return &place->address->connections;
+    return NULL;
 }
 
 /* Increments *count and returns true, unless it has reached limit. */
@@ -112,8 +114,11 @@ bool places_can_swap(struct http *http, const struct place *waiting, const struc
 {
     if (taken->listener != waiting->listener)
         return false;
-    return taken->address == waiting->address || waiting->listener == LISTENER_ADMIN ||
-           atomic_load(&waiting->address->connections) < address_limit(http);
+
+    /* A swap within one address does not change its count, and the admin listener has no limit for each address. */
+    if (taken->address == waiting->address || waiting->listener == LISTENER_ADMIN)
+        return true;
+    return atomic_load(&waiting->address->connections) < address_limit(http);
 }
 
 void places_force(struct http *http, struct place *place)

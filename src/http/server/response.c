@@ -28,8 +28,9 @@ bool request_is_health_check(const struct request *req)
 
 bool request_can_be_refused(const struct request *req)
 {
-    return req->route != NULL && !request_is_health_check(req) && !exchange_of(req)->has_written &&
-           (strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0);
+    if (req->route == NULL || request_is_health_check(req) || exchange_of(req)->has_written)
+        return false;
+    return strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0;
 }
 
 /* Adds a header, unless value is NULL. Returns false if the library fails, which it does only without memory, or for
@@ -113,7 +114,7 @@ static void count_sent(struct exchange *ex, size_t len)
  * disconnected at its deadline. */
 static ssize_t pass_on(struct exchange *ex, char *to, size_t max)
 {
-    size_t len = ex->req.out.len - ex->streamed < max ? ex->req.out.len - ex->streamed : max;
+    size_t len = MIN(ex->req.out.len - ex->streamed, max);
     memcpy(to, ex->req.out.data + ex->streamed, len);
     count_sent(ex, len);
     return (ssize_t)len;
@@ -251,8 +252,12 @@ static void end_line(struct request *req)
 static void keep_event_source(struct exchange *ex)
 {
     bool is_temporary = ex->req.status == 503 || ex->req.status == 504;
-    if (!is_temporary || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
-        strcasecmp(ex->req.headers.accept, reply_media_type(MEDIA_EVENTS)) != 0)
+    if (!is_temporary || ex->req.accepts != MEDIA_EVENTS)
+        return;
+
+    /* An EventSource accepts exactly this type. Other clients get the error. */
+    const char *accept = ex->req.headers.accept;
+    if (accept == NULL || strcasecmp(accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;
 
     buf_clear(&ex->req.out);

@@ -3,6 +3,7 @@
  * before the handler runs (router.h). */
 #include "http/server/router.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -97,8 +98,8 @@ const char *routes_allow(const struct route *path_route, struct arena *arena)
 
 static enum err bad_number(const char *name, uint64_t min, uint64_t max, struct why *why)
 {
-    return why_set(why, ERR_BAD_PARAMETER, "'%s' in the path must be a whole number from %llu to %llu", name,
-                   (unsigned long long)min, (unsigned long long)max);
+    return why_set(why, ERR_BAD_PARAMETER, "'%s' in the path must be a whole number from %" PRIu64 " to %" PRIu64, name,
+                   min, max);
 }
 
 static enum err read_channel_type(struct request *req, struct bytes value, struct why *why)
@@ -137,8 +138,8 @@ static enum err read_slot(struct request *req, struct bytes value, struct why *w
     if (!number_parse(value, HTTP_MAX_INTEGER, &number))
         return bad_number("slot", 0, SLOTS_MAX - 1, why);
     if (number >= count)
-        return why_set(why, ERR_NOT_FOUND, "there is no slot %llu; slots are numbered from 0 to %u",
-                       (unsigned long long)number, count - 1);
+        return why_set(why, ERR_NOT_FOUND, "there is no slot %" PRIu64 "; slots are numbered from 0 to %u", number,
+                       count - 1);
     req->slot = (uint32_t)number;
     return OK;
 }
@@ -198,6 +199,14 @@ static enum err read_placeholders(struct request *req, const struct route *route
     return err;
 }
 
+/* Returns whether id looks like the id of a job that deletes by a selector. */
+static bool looks_like_job_id(const char *id)
+{
+    enum { JOB_ID_DIGITS = 16 };
+    size_t prefix_len = strlen(DELETE_JOBS_PREFIX);
+    return strlen(id) == prefix_len + JOB_ID_DIGITS && strncmp(id, DELETE_JOBS_PREFIX, prefix_len) == 0;
+}
+
 void request_set_id(struct request *req)
 {
     static const char hex[] = "0123456789abcdef";
@@ -211,9 +220,7 @@ void request_set_id(struct request *req)
     const char *id = req->headers.request_id;
     /* Each delete record stores a request id. A job stores its job id there, and the certificate of erasure counts
      * the records with that id. So a client's id that looks like a job id is replaced: it could falsify the count. */
-    size_t prefix_len = strlen(DELETE_JOBS_PREFIX);
-    bool is_of_job = id != NULL && strlen(id) == prefix_len + 16 && strncmp(id, DELETE_JOBS_PREFIX, prefix_len) == 0;
-    if (id != NULL && origin_is_id(bytes_of_string(id)) && !is_of_job) {
+    if (id != NULL && origin_is_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
     }
@@ -309,6 +316,16 @@ static enum err read_query(struct request *req, struct why *why)
     return query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
 }
 
+/* Returns whether the route accepts a body of this form. */
+static bool takes_form(const struct route *route, enum body_form form)
+{
+    if (form == BODY_IS_JSON)
+        return (route->takes & TAKES_JSON) != 0;
+    if (form == BODY_IS_NDJSON)
+        return (route->takes & TAKES_NDJSON) != 0;
+    return form == BODY_IS_RAW && (route->takes & TAKES_RAW) != 0;
+}
+
 /* Checks the size, encoding and type of the body by its headers, before it is read. Sets req->body_form. */
 static enum err check_body_head(struct request *req, struct why *why)
 {
@@ -321,17 +338,15 @@ static enum err check_body_head(struct request *req, struct why *why)
     if (takes == TAKES_NONE)
         return why_set(why, ERR_UNSUPPORTED_MEDIA, "this route does not accept a body");
     if (headers->content_length > max)
-        return why_set(why, ERR_TOO_LARGE, "the body has %llu bytes, but 'http.max_body_bytes' is %llu",
-                       (unsigned long long)headers->content_length, (unsigned long long)max);
+        return why_set(why, ERR_TOO_LARGE, "the body has %" PRIu64 " bytes, but 'http.max_body_bytes' is %" PRIu64,
+                       headers->content_length, max);
     if (headers->content_encoding != NULL)
         return why_set(why, ERR_UNSUPPORTED_MEDIA,
                        "'Content-Encoding' is '%.80s', but compressed bodies are not supported",
                        headers->content_encoding);
 
-    bool fits = media_type_of_body(headers->content_type, &req->body_form);
-    if (fits && ((req->body_form == BODY_IS_JSON && (takes & TAKES_JSON) != 0) ||
-                 (req->body_form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0) ||
-                 (req->body_form == BODY_IS_RAW && (takes & TAKES_RAW) != 0)))
+    bool is_known_type = media_type_of_body(headers->content_type, &req->body_form);
+    if (is_known_type && takes_form(req->route, req->body_form))
         return OK;
 
     const char *type = headers->content_type == NULL ? "" : headers->content_type;
@@ -413,8 +428,7 @@ enum err request_read_body(struct request *req, struct why *why)
     enum body_form form;
     if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form)) {
         req->body_form = form;
-        if ((form == BODY_IS_RAW && (takes & TAKES_RAW) != 0) ||
-            (form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0))
+        if (form != BODY_IS_JSON && takes_form(req->route, form))
             return OK;
         if (form != BODY_IS_JSON)
             return why_set(why, ERR_UNSUPPORTED_MEDIA, "'Content-Type' is '%.80s', which this route does not accept",

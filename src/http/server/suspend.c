@@ -30,7 +30,11 @@ static void on_call_done(struct node_call *call, void *arg)
  * the HTTP method is GET. */
 static bool may_write(const struct request *req, const struct node_call *call)
 {
-    return call->kind == NODE_CALL_COMMAND || (call->kind != NODE_CALL_READ && strcmp(req->route->method, "GET") != 0);
+    if (call->kind == NODE_CALL_COMMAND)
+        return true;
+    if (call->kind == NODE_CALL_READ)
+        return false;
+    return strcmp(req->route->method, "GET") != 0;
 }
 
 static void start_calls(struct exchange *ex)
@@ -117,7 +121,8 @@ void suspend_for_worker(struct exchange *ex)
     MHD_suspend_connection(connection_with(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     struct http *http = connection->loop->http;
-    worker_push(ex->req.is_long || ex->needs_disk ? &http->read_threads : &http->worker, ex);
+    bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
+    worker_push(may_wait_for_disk ? &http->read_threads : &http->worker, ex);
 }
 
 /* Runs the request's next handler, or writes the next part of its stream, and returns the request to its loop. */

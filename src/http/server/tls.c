@@ -7,6 +7,7 @@
 #include "http/server/tls.h"
 
 #include <gnutls/x509.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -149,7 +150,8 @@ static enum err load_pair(const char *certificate, const char *key, const struct
         err = file_read(key, FILE_MAX_BYTES, &pair->key_pem, why);
     if (err == OK)
         err = parse_pair(pair, certificate, key, why);
-    if (err == OK && pair->expiry_s < now_s && in_use != NULL && in_use->expiry_s >= now_s)
+    bool replaces_valid = in_use != NULL && in_use->expiry_s >= now_s;
+    if (err == OK && pair->expiry_s < now_s && replaces_valid)
         err = why_set(why, ERR_BAD_CONFIG, "%s: the certificate has expired", certificate);
     if (err != OK) {
         pair_free(pair);
@@ -232,7 +234,7 @@ enum err tls_reload(struct tls *tls, struct why *why)
     list_append(&tls->retired, &before->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);
 
-    log_info("http", "reloaded the certificate", "expiry=%llu", (unsigned long long)fresh->expiry_s);
+    log_info("http", "reloaded the certificate", "expiry=%" PRIu64, fresh->expiry_s);
     return OK;
 }
 

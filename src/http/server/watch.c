@@ -92,7 +92,8 @@ static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
         return;
     LIST_EACH (item, &topic->waiters) {
         struct waiter *waiter = CONTAINER_OF(item, struct waiter, link);
-        if (waiter->ex->interests[waiter - waiter->ex->waiters].index < index)
+        const struct request_interest *interest = &waiter->ex->interests[waiter - waiter->ex->waiters];
+        if (interest->index < index)
             make_due(watch, waiter->ex);
     }
 }
@@ -238,14 +239,19 @@ static uint64_t due_ms(struct watch *watch)
     const struct heap_node *first = heap_peek(&watch->deadlines);
     if (first == NULL)
         return 0;
-    return atomic_load(&watch->has_due) ? watch->walked_ms + CHANGES_EVERY_MS
-                                        : MAX(first->key, watch->walked_ms + DEADLINES_EVERY_MS);
+    if (atomic_load(&watch->has_due))
+        return watch->walked_ms + CHANGES_EVERY_MS;
+    return MAX(first->key, watch->walked_ms + DEADLINES_EVERY_MS);
 }
 
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
 {
     uint64_t due = due_ms(watch);
-    return next_ms == 0 || (due != 0 && due < next_ms) ? due : next_ms;
+    if (due == 0)
+        return next_ms;
+    if (next_ms == 0)
+        return due;
+    return MIN(due, next_ms);
 }
 
 void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex))
@@ -268,8 +274,11 @@ void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exch
     watch->walked_ms = now_ms;
 
     /* End the waits whose time is up, and then those whose data has changed. */
-    for (struct heap_node *first; (first = heap_peek(&watch->deadlines)) != NULL && first->key <= now_ms;)
+    struct heap_node *first = heap_peek(&watch->deadlines);
+    while (first != NULL && first->key <= now_ms) {
         end_wait(watch, CONTAINER_OF(first, struct exchange, deadline), on_due);
-    for (struct exchange *ex; (ex = first_due(watch)) != NULL;)
+        first = heap_peek(&watch->deadlines);
+    }
+    for (struct exchange *ex = first_due(watch); ex != NULL; ex = first_due(watch))
         end_wait(watch, ex, on_due);
 }

@@ -53,7 +53,9 @@ static struct list *wait_for_first(struct worker_pool *worker)
 {
     for (;;) {
         struct list *first = list_first(&worker->requests);
-        if (first == NULL ? worker->must_end : has_processor(worker))
+        if (first == NULL && worker->must_end)
+            return NULL;
+        if (first != NULL && has_processor(worker))
             return first;
 
         /* Only one thread polls for a free processor. The others sleep until they are signalled. */
@@ -80,7 +82,10 @@ static struct exchange *take(struct worker_pool *worker, uint32_t number, int id
     }
 
     /* Another thread must now begin the next request, or poll until it may, or end. */
-    if (list_is_empty(&worker->requests) ? worker->must_end : !worker->is_polled)
+    bool has_requests = !list_is_empty(&worker->requests);
+    bool needs_thread = has_requests && !worker->is_polled;
+    bool is_finished = !has_requests && worker->must_end;
+    if (needs_thread || is_finished)
         cond_signal(&worker->changed);
     mutex_unlock(&worker->lock);
     return first == NULL ? NULL : request_at(first);
@@ -134,15 +139,20 @@ void worker_stop(struct worker_pool *worker)
     mutex_done(&worker->lock);
 }
 
+/* Returns whether ex, which is being queued, may go before a request that is already in the queue. */
+static bool may_overtake(const struct exchange *ex, const struct exchange *queued)
+{
+    uint64_t waited_ms = ex->away_ms - queued->away_ms;
+    return size_of(queued) > size_of(ex) && waited_ms < OVERTAKE_MAX_MS;
+}
+
 void worker_push(struct worker_pool *worker, struct exchange *ex)
 {
     mutex_lock(&worker->lock);
     ex->away_ms = clock_mono_ms();
 
-    /* Search from the end of the queue: overtake larger requests, but none that has waited OVERTAKE_MAX_MS. */
     struct list *before = worker->requests.previous;
-    while (before != &worker->requests && size_of(request_at(before)) > size_of(ex) &&
-           ex->away_ms - request_at(before)->away_ms < OVERTAKE_MAX_MS)
+    while (before != &worker->requests && may_overtake(ex, request_at(before)))
         before = before->previous;
 
     /* Appending to a link of a circular list inserts in front of it, so this puts ex right after `before`. */
