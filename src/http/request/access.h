@@ -58,8 +58,8 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
 /* Checks that one of the caller's grants (tokens.h) covers all channels that the selection can match.
  * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
-/* Sets selection->token_prefix to the prefix of the limited grant that covers the selection. Leaves it empty if there is
- * none, or if that prefix is the selection's whole channel id, which an ended job must not keep. */
+/* Sets selection->token_prefix to the prefix of the limited grant that covers the selection. Leaves it empty if
+ * there is none, or if that prefix is the selection's whole channel id, which an ended job must not keep. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
 /* If the caller has a token, records the token's name as the operator of a delete. That overrides an operator named in
  * the request, which cannot be trusted. */

@@ -33,7 +33,8 @@ bool delete_parts_is_long(const struct msg_delete_request *request);
 /* Sends the commands, and runs next when all ranges are deleted or a command has failed. req->call is then the call
  * of the last command. If all commands succeeded, its result has the ranges and counts of the whole delete. */
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next);
-/* Begins the reply to a delete that `hold` has refused, like reply_problem_begin. Earlier parts may have been applied. */
+/* Begins the reply to a delete that the legal hold `hold` has refused, like reply_problem_begin. Earlier parts may
+ * have been applied. */
 void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold);
 
 #endif

@@ -17,7 +17,8 @@ struct query {
 };
 
 /* Splits and decodes a query string. allowed: parameter names separated by spaces.
- * Errors: ERR_BAD_PARAMETER an unknown or repeated parameter, too many, an invalid escape, not UTF-8, nothing after '=' */
+ * Errors: ERR_BAD_PARAMETER for an unknown or repeated parameter, too many parameters, an invalid escape, text that
+ * is not UTF-8, or nothing after '=' */
 MUST_USE enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret,
                               struct why *why);
 /* Sets why to "unknown <kind> '<name>'", with the allowed name that was probably meant. Returns
