@@ -65,12 +65,14 @@ static void list_alarms(struct request *req, const struct reports *reports)
         const struct reported *one = &reports->nodes[at];
         if (one->failure != NULL)
             continue;
+
         for (uint32_t i = 0; i < one->report.alarms_count; i++)
             json_array_append_new(raised, alarm_json(one->node, &one->report.alarms[i]));
         for (int work = 0; work < NODE_WORKS; work++)
             if (one->report.overdue[work].ms != 0)
                 json_array_append_new(overdue, overdue_json(one->node, work_names[work], &one->report.overdue[work]));
     }
+
     reply_json_take(req, 200,
                     JTREE_OBJECT({"alarms", raised}, {"overdue", overdue}, {"more", json_false()},
                                  {"unreachable", reports_unreachable_json(reports)}));
@@ -90,6 +92,7 @@ static enum err read_alarm_id(struct request *req, node_id *ret_node, enum node_
         dash++;
     if (dash == text.len || !number_parse(bytes_of(text.data, dash), UINT16_MAX, ret_node) || *ret_node == 0)
         return why_set(why, ERR_NOT_FOUND, "an alarm id must have the form <node>-<kind>");
+
     struct bytes slug = bytes_of(text.data + dash + 1, text.len - dash - 1);
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug((enum node_alarm_kind)kind)))) {
@@ -120,14 +123,18 @@ void alarm_clear_run(struct request *req)
     node_id owner = 0;
     enum node_alarm_kind kind = NODE_ALARM_NOSPACE;
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = read_alarm_id(req, &owner, &kind, &why);
+
+    /* Only the node that raised an alarm can clear it. */
     if (err == OK && owner != node_self(node)) {
         jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
         request_wait_calls(req, &req->call, 1, owner_cleared);
         return;
     }
+
     if (err == OK)
         err = node_clear_alarm(node, kind, &why);
     if (err != OK)
@@ -150,6 +157,7 @@ void metrics_write_alarms(struct request *req, const char *prefix)
 {
     struct node_alarm *alarms = arena_alloc(&req->arena, NODE_ALARM_KINDS * sizeof(*alarms));
     uint32_t count = node_get_alarms(http_node(req->http), alarms);
+
     metrics_head(&req->out, prefix, "alarms", "gauge", "1 while an alarm of this kind is raised.");
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         bool is_raised = false;

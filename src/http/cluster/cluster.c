@@ -49,7 +49,8 @@ static json_t *peers_json(const struct node_cluster *cluster)
     return peers;
 }
 
-/* Has the age too, so that clients do not depend on their own clocks. */
+/* Returns when the last backup of this kind ended, or JSON null if there is none. The result includes the age, so
+ * that clients do not depend on their own clocks. */
 static json_t *last_backup_json(const struct node *node, enum node_backup_kind kind)
 {
     uint64_t ended_ms = node_last_backup_ms(node, kind), now_ms = node_time_ms(node);
@@ -86,9 +87,11 @@ static json_t *report_json(const struct node_report *report)
 static void send_with_reports(struct request *req, const struct reports *reports)
 {
     json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
+
     for (uint32_t i = 0; i < reports->count; i++)
         if (reports->nodes[i].failure == NULL)
             json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
+
     json_object_set_new(root, "unreachable", reports_unreachable_json(reports));
     reply_json_take(req, 200, root);
 }
@@ -130,6 +133,7 @@ static json_t *replica_json(const struct node_replica *replica)
     static const char *const checked[] = {
         [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
     assert(replica->state < ARRAY_LEN(states) && replica->checked < ARRAY_LEN(checked));
+
     bool has_transfer = replica->state == NODE_DELTA || replica->state == NODE_FULL;
     return JTREE_OBJECT(
         {"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
@@ -140,16 +144,19 @@ static json_t *replica_json(const struct node_replica *replica)
         {"transfer", has_transfer ? transfer_json(replica) : NULL});
 }
 
-/* is_local: for /v1/slots/{slot}/local. whose: "leader" or "local", the node that supplied the data. */
+/* Returns a slot as JSON. is_local is true for /v1/slots/{slot}/local. `whose` says which node supplied the data:
+ * "leader" or "local". */
 static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *whose)
 {
     char digest[HASH128_HEX_SIZE];
     hash128_hex(slot->digest, digest);
     /* A digest is only meaningful with the index of the state that it was computed from. */
     bool is_of_digest = is_local && slot->has_counts;
+
     json_t *replicas = json_array();
     for (uint32_t i = 0; i < slot->replicas_count; i++)
         json_array_append_new(replicas, replica_json(&slot->replicas[i]));
+
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
                         {"applied_index", jtree_u64(is_of_digest ? slot->digest_index : slot->applied_index)},
@@ -165,6 +172,8 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
                         {"view", jtree_text(whose)}, {"replicas", replicas});
 }
 
+/* Copies this node's view of a slot. Waits for the disk only on a disk-read thread (is_long). Returns false if there
+ * is no such slot. */
 static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
@@ -177,6 +186,7 @@ static bool retry_on_read_thread(struct request *req, const struct node_slot *sl
 {
     if (slot->has_counts || req->is_long || metrics_is_disk_slow(req))
         return false;
+
     req->is_long = true;
     request_yield(req, again);
     return true;
@@ -187,17 +197,18 @@ static bool retry_on_read_thread(struct request *req, const struct node_slot *sl
  * answer within SLOT_VIEW_WAIT_MS, this node's own view is returned, with "view": "local". */
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
+/* A walk over all slots, which calls on_slot for each of them and then on_end. */
 struct slots_state {
     struct node_call *calls; /* in arena; those of the current group of slots */
     uint32_t at, end;        /* slots that are not visited yet */
-    uint32_t group_end;
-    struct node_slot *slot; /* buffer for one slot */
+    uint32_t group_end;      /* the current group has the slots from `at` to group_end - 1 */
+    struct node_slot *slot;  /* buffer for one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leaders);
     request_handler *on_end;
     request_handler *on_safe; /* on_safe, unsafe and is_unknown are for slots_check_stop */
     struct why unsafe;
     bool is_unknown;
-    bool shows_counts;
+    bool shows_counts; /* on_slot needs the counters that are read from the store */
 };
 
 static bool is_led_here(const struct request *req, const struct node_slot *slot)
@@ -210,6 +221,7 @@ static bool has_leader(const struct node_slot *slot)
     return slot->leader != 0 || slot->in_handover;
 }
 
+/* Prepares a call that asks the slot's leader for its view of the slot. */
 static void prepare_view(struct request *req, struct node_call *call, uint32_t slot)
 {
     request_prepare_call(req, call, NODE_CALL_SLOT, slot);
@@ -218,7 +230,8 @@ static void prepare_view(struct request *req, struct node_call *call, uint32_t s
         call->deadline_ms = soon_ms;
 }
 
-/* Copies the leader's view to *slot. Returns false if the call did not return one. */
+/* Copies the leader's view to *slot, and frees the call's result. Returns false, and leaves *slot unchanged, if the
+ * call did not return a view. */
 static bool take_view(const struct node_call *call, struct node_slot *slot)
 {
     bool has = call->err == OK && call->admin != NULL && call->admin->has_slot;
@@ -236,6 +249,8 @@ static void visit_group(struct request *req, struct slots_state *state, const st
     for (; state->at < state->group_end; state->at++) {
         if (!get_slot(req, state->at, state->slot))
             continue;
+
+        /* The leader's view replaces the local one, if it has arrived. */
         bool is_asked = next < count && calls[next].slot == state->at;
         bool is_leaders = (is_asked && take_view(&calls[next++], state->slot)) || is_led_here(req, state->slot);
         state->on_slot(req, state->slot, is_leaders);
@@ -256,6 +271,7 @@ static void slots_end(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Continues the walk with the next group of slots, or ends it. */
 static void continue_slots(struct request *req)
 {
     struct slots_state *state = req->state;
@@ -264,6 +280,8 @@ static void continue_slots(struct request *req)
             request_yield(req, continue_slots);
             return;
         }
+
+        /* Gather the next group. Only a slot with a leader gets a call. */
         uint32_t count = 0;
         struct node_call *calls = state->calls;
         state->group_end = state->at;
@@ -275,12 +293,16 @@ static void continue_slots(struct request *req)
             if (has_leader(state->slot))
                 prepare_view(req, &calls[count++], state->group_end);
         }
+
         if (count > 0) {
             request_wait_calls(req, calls, count, slots_answered);
             return;
         }
+
+        /* No slot of the group has a leader, so there is nothing to wait for. */
         visit_group(req, state, NULL, 0);
     }
+
     state->on_end(req);
 }
 
@@ -306,10 +328,12 @@ void slots_run(struct request *req)
     state->on_slot = list_slot;
     state->shows_counts = true;
     state->on_end = slots_end;
+
     buf_append_string(&req->out, "{\"slots\":[");
     continue_slots(req);
 }
 
+/* Records in state->unsafe the first slot that needs this node for its majority, or that may need it. */
 static void judge_stop(struct request *req, const struct node_slot *slot, bool is_leaders)
 {
     struct slots_state *state = req->state;
@@ -319,8 +343,12 @@ static void judge_stop(struct request *req, const struct node_slot *slot, bool i
         is_needed |= replica->node == node_self(http_node(req->http)) && replica->is_needed;
         has_unheard |= replica->unheard && replica->state != NODE_DOWN;
     }
+
+    /* Keep the first reason. Only the leader's view can show that the slot does not need this node. */
     if (state->unsafe.err != OK || (is_leaders && !is_needed))
         return;
+
+    /* A replica that has not answered its leader yet may still turn out to be up to date. */
     state->is_unknown = !is_leaders || has_unheard;
     why_set(&state->unsafe, ERR_NEEDS_MAINTENANCE,
             state->is_unknown ? "it is not known whether slot %u needs this node"
@@ -369,6 +397,7 @@ static void slot_answered(struct request *req)
     send_slot(req, slot, false, is_leaders ? "leader" : "local");
 }
 
+/* Replies with the slot req->slot: as this node sees it if is_local, and otherwise as its leader does, if possible. */
 static void one_slot(struct request *req, bool is_local)
 {
     struct node_slot *slot = req->state = arena_alloc(&req->arena, sizeof(*slot));
@@ -380,6 +409,7 @@ static void one_slot(struct request *req, bool is_local)
     }
     if (retry_on_read_thread(req, slot, is_local ? slot_local_run : slot_run))
         return;
+
     if (!is_local && has_leader(slot) && !is_led_here(req, slot)) {
         prepare_view(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, slot_answered);
@@ -404,8 +434,11 @@ static void transfer_done(struct request *req)
     struct node_slot *slot = req->state;
     if (reply_calls_error(req))
         return;
+
+    /* Wait a moment until this node knows the new leader too, so that the client's next request finds it. */
     if (get_slot(req, req->slot, slot) && slot->leader != req->call.leader && request_wait_seen(req, transfer_done))
         return;
+
     reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));
 }
 
@@ -421,6 +454,7 @@ void transfer_leader_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     request_prepare_call(req, &req->call, NODE_CALL_TRANSFER, req->slot);
     req->call.transfer.to = (node_id)to;
     req->state = arena_alloc(&req->arena, sizeof(struct node_slot));

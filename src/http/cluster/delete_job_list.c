@@ -25,10 +25,11 @@ struct delete_job_listing {
     struct job_list *list;
     uint8_t source; /* enum msg_jobs_list */
     struct consumers consumers;
-    bool has_consumers; /* false: slot 0 could not be read */
-    uint32_t rounds, examined, listed;
+    bool has_consumers;                /* false: slot 0 could not be read */
+    uint32_t rounds, examined, listed; /* totals for this page: rounds, candidates, and jobs in the reply */
 
-    /* The current round. The candidates descend, and are complete from list->below down to `horizon`. */
+    /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
+     * between list->below and `horizon`. Below the horizon, some may be. */
     struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
     uint32_t count;
     bool has_horizon; /* false: they are complete to the end of the list */
@@ -38,6 +39,7 @@ struct delete_job_listing {
 
 static void begin_round(struct request *req);
 
+/* Records why the list may lack jobs. Only the first reason is kept. */
 static void note_unknown(struct request *req, struct delete_job_listing *listing, const char *why)
 {
     if (listing->list->unknown == NULL)
@@ -46,6 +48,7 @@ static void note_unknown(struct request *req, struct delete_job_listing *listing
 
 /* ---- step 1: candidates ----------------------------------------------------------------------- */
 
+/* Builds the query for one slot's candidates (slot_scan.ask). */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct delete_job_listing *listing = (struct delete_job_listing *)scan;
@@ -53,6 +56,8 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
                               .jobs = {.slot = slot, .list = listing->source, .below = listing->list->below}};
+
+    /* A token that is limited to some channels sees only the jobs that it has started. */
     if (!access_is_unlimited(req))
         ret->jobs.operator_name = bytes_of_string(req->caller.name);
     if (listing->source == MSG_JOBS_OPEN) {
@@ -61,6 +66,7 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
+/* Notes that candidates below `place` may be missing from this round. */
 static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place place)
 {
     if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
@@ -77,6 +83,7 @@ static int highest_first(const void *a, const void *b)
 /* Merges one slot's page into the candidates, and keeps the highest. */
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
+    /* Several slots can offer the same job. Add only those that are new. */
     uint32_t sorted = listing->count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
         struct job_candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
@@ -86,16 +93,21 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
         listing->candidates[listing->count++] = candidate;
     }
     qsort(listing->candidates, listing->count, sizeof(*listing->candidates), highest_first);
+
+    /* The horizon rises if this slot has more jobs than its page, or if the candidates exceed one page. */
     if (page->more)
         raise_horizon(listing, page->last);
     if (listing->count > MSG_JOBS_PAGE_MAX)
         raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
+
+    /* Drop the candidates below the horizon. A later round finds them again. */
     while (listing->has_horizon && listing->count > 0 &&
            (listing->count > MSG_JOBS_PAGE_MAX ||
             msg_job_place_is_below(listing->candidates[listing->count - 1].place, listing->horizon)))
         listing->count--;
 }
 
+/* Takes one slot's candidates (slot_scan.visit). A slot that cannot be read does not fail the request. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct delete_job_listing *listing = (struct delete_job_listing *)scan;
@@ -104,6 +116,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         note_unknown(req, listing, call->why.text);
         return OK;
     }
+
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -116,6 +129,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
 
 /* ---- step 2: the jobs ------------------------------------------------------------------------- */
 
+/* Returns whether all slots have finished the job, and all consumers that it concerns have confirmed it. */
 static bool is_confirmed(const struct delete_job_listing *listing, const struct job_sum *job)
 {
     return job_sum_finished(job) == listing->reading.scan.end && job->unconfirmed == 0;
@@ -127,21 +141,26 @@ static void offer(struct request *req, struct delete_job_listing *listing, const
     const struct job_reading *reading = &listing->reading;
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
+
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
     view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
     json_object_set_new(view.details, "confirmed_everywhere",
                         listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
+
     listing->listed += job_list_add(req, listing->list, &view);
 }
 
-/* Ends a round that has examined this many of its candidates. */
+/* Ends a round in which the first `examined` candidates were examined. Then ends the page, or begins another round. */
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined)
 {
     struct job_list *list = listing->list;
     listing->examined += examined;
+
+    /* Continue after the last candidate that was examined or, if all were, at the horizon. */
     list->has_more = examined < listing->count || listing->has_horizon;
     list->below = examined < listing->count ? listing->candidates[examined - 1].place : listing->horizon;
+
     bool is_spent = ++listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
     if (!list->has_more || listing->listed == list->limit || is_spent || list->unknown != NULL)
         job_list_continue(req, list);
@@ -149,12 +168,14 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
         request_yield(req, begin_round);
 }
 
+/* Runs when the parts of the candidates have been read. Adds jobs to the page until it is full. */
 static void jobs_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     uint32_t examined = 0;
     if (listing->reading.unread > 0)
         note_unknown(req, listing, listing->reading.fault.why.text);
+
     while (examined < listing->count && listing->listed < listing->list->limit)
         offer(req, listing, &listing->reading.sums[examined++]);
     end_round(req, listing, examined);
@@ -167,10 +188,12 @@ static void candidates_found(struct request *req)
         end_round(req, listing, 0);
         return;
     }
+
     for (uint32_t i = 0; i < listing->count; i++)
         listing->ids[i] = listing->candidates[i].id;
     listing->reading.ids = listing->ids;
     listing->reading.count = listing->count;
+
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, jobs_read);
 }
@@ -181,6 +204,7 @@ static void begin_round(struct request *req)
     bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
     listing->count = 0;
     listing->has_horizon = false;
+
     const struct slot_scan scan = {.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
                                    .left = 1,
@@ -208,7 +232,7 @@ static void consumers_read(struct request *req)
     begin_round(req);
 }
 
-/* Returns the list of the slots that has every job which the filter selects. */
+/* Returns which of the slots' lists (enum msg_jobs_list) contains every job that the filter selects. */
 static uint8_t source_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)
@@ -228,6 +252,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
         job_list_continue(req, list);
         return;
     }
+
     struct delete_job_listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
     listing->reading.req = req;
     listing->reading.consumers = &listing->consumers;

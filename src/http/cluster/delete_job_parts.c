@@ -13,6 +13,8 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
 {
     struct request *req = reading->req;
     const struct consumers *consumers = reading->consumers;
+
+    /* The buffer has a place for each slot of one group of the scan, and all groups share it. */
     if (reading->progress == NULL)
         reading->progress =
             arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * consumers->count + 1) * sizeof(*reading->progress));
@@ -23,6 +25,7 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
     return progress;
 }
 
+/* Builds the query for one slot's parts (slot_scan.ask). */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct job_reading *reading = (struct job_reading *)scan;
@@ -46,11 +49,13 @@ uint32_t job_sum_slots(const struct job_sum *job)
     return job->parts[DELETE_JOB_RUNNING] + job_sum_finished(job) + job->parts[DELETE_JOB_CANCELLED];
 }
 
+/* Adds one slot's part to the totals of its job. */
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
-    /* A part drops the selector's user and channel names when it ends, so take them from a running part. After that, only
-     * the slot of a job's channel id knows which consumers it concerns. */
+    /* Keep the part that knows most in job->first. A part drops the selector's user and channel names when it ends,
+     * so prefer a running part. Once all have ended, only the slot of the job's channel id knows which consumers the
+     * job concerns. */
     bool has_more_names = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
     bool knows_consumers = job->first.is_elsewhere && !part->is_elsewhere;
     if (job_sum_slots(job) == 0 || has_more_names || knows_consumers) {
@@ -60,6 +65,7 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         fields_keep(request_scratch(req), delete_origin_fields(&job->first.origin));
         fields_keep(request_scratch(req), selection_fields(&job->first.selection));
     }
+
     job->parts[part->state]++;
     if (delete_job_is_finished(part->state)) {
         job->unapplied += !part->is_applied_everywhere;
@@ -79,11 +85,14 @@ static bool is_visible(struct request *req, const struct msg_delete_job *part)
 {
     if (access_is_unlimited(req))
         return true;
+
+    /* A part that has ended has dropped its channel names, so they cannot be checked. */
     bool has_channels = (part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0;
     return bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) && !part->blocks &&
            (!has_channels || access_check_selection(req, &part->selection, NULL) == OK);
 }
 
+/* Adds one slot's parts to reading->sums (slot_scan.visit). A slot that cannot be read is only counted. */
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct job_reading *reading = (struct job_reading *)scan;
@@ -93,6 +102,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             reading->fault = *call;
         return OK;
     }
+
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -109,6 +119,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         if (reading->on_part != NULL)
             reading->on_part(reading, part);
     }
+
     arena_done(&arena);
     return err;
 }
@@ -141,24 +152,28 @@ static bool is_in_all_slots(const struct job_reading *reading, const struct job_
     return job_sum_slots(job) == reading->scan.end;
 }
 
-/* Whether slots may have removed their records of the job. */
+/* Returns whether the job is so old that slots may have removed their records of it. */
 static bool is_old(const struct job_reading *reading, const struct job_sum *job)
 {
     return job->has_old_part || job->first.began_ms < node_kept_from_ms(http_node(reading->req->http));
 }
 
-/* A slot removes its record of an old job a little earlier or later than the others. Such a job would be shown as
- * failed. The records of a job that blocks a user do not expire, and those of held parts expire later. */
+/* Hides a job that has expired in some slots. Each slot removes its record of an old job at a slightly different
+ * time, and meanwhile the job would be shown as failed. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
 {
     if (job_sum_slots(job) == 0)
         return false;
+
+    /* In these cases no record is known to have expired. Those of a job that blocks a user never do. */
     if (reading->unread > 0 || is_in_all_slots(reading, job) || job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks)
         return true;
+
+    /* Some slots lack the job. A held job is shown even if it is old, because held parts expire later. */
     return job->parts[DELETE_JOB_HELD] > 0 || !is_old(reading, job);
 }
 
-/* Whether the request that has begun the job in slot 0 may still be on its way to the other slots. */
+/* Returns whether the request that began the job in slot 0 may still be on its way to the other slots. */
 static bool may_be_beginning(const struct job_reading *reading, const struct job_sum *job)
 {
     struct http_shared *http = reading->req->http;
@@ -176,10 +191,12 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
         return NODE_JOB_RUNNING;
     if (job->parts[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
-    if (job->parts[DELETE_JOB_HELD] > 0 && is_old(reading, job)) /* the slots that had finished no longer know it */
+
+    if (job->parts[DELETE_JOB_HELD] > 0 && is_old(reading, job)) /* the other parts may have expired */
         return NODE_JOB_HELD;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
+
     if (job->parts[DELETE_JOB_HELD] > 0) /* it will never be complete, so its caller need not wait for a node */
         return NODE_JOB_HELD;
     return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
@@ -206,8 +223,9 @@ const char *job_sum_describe_held(const struct job_reading *reading, const struc
     return arena_string(&reading->req->arena, bytes_of_string(text));
 }
 
-/* Returns why the job is incomplete, or NULL: slots cannot be read, or have no record of the job, or a hold has stopped
- * it. A record is missing if the request that began the job did not reach a slot, or if the record has expired. */
+/* Returns a text that says why the job is incomplete, or NULL. There are three reasons: slots cannot be read, a
+ * legal hold has stopped the job, or slots have no record of it. A record is missing if the request that began the
+ * job did not reach the slot, or if the record has expired. */
 static const char *detail_of(const struct job_reading *reading, const struct job_sum *job)
 {
     char text[sizeof(reading->fault.why.text) + 128];
@@ -232,6 +250,7 @@ static json_t *users_json(const struct selection *selected)
 {
     if (selection_count_users(selected) < 2)
         return selected->from_uid.len > 0 ? jtree_bytes(selected->from_uid) : json_null();
+
     json_t *list = json_array();
     for (struct bytes users = selected->from_uid, name; selection_next_user(&users, &name);)
         json_array_append_new(list, jtree_bytes(name));
@@ -247,6 +266,7 @@ static json_t *name_json(struct bytes name, bool is_withheld)
     return is_withheld ? json_null() : NULL;
 }
 
+/* Returns the JSON members that only a delete job has: its selector, its counts and its origin. */
 static json_t *details_of(const struct job_sum *job)
 {
     const struct selection *selected = &job->first.selection;
@@ -263,6 +283,7 @@ static json_t *details_of(const struct job_sum *job)
         {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
         {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
         {"forget_channels", selected->forget_channels ? json_true() : NULL});
+
     for (uint32_t i = 0; i < given.count; i++)
         json_object_set_new(ret, given.table[i].name, jtree_bytes(*fields_bytes(given, i)));
     return ret;
@@ -272,9 +293,11 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
 {
     enum node_job_state state = job_sum_state(reading, job);
     json_t *details = details_of(job);
-    /* Clients take this member for "all is gone", which is false for a held job. */
+    /* Clients take this member to mean "everything is gone", which is false for a held job. */
     bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
+
+    /* A held job counts as finished in all slots, also in those whose record has expired. */
     uint32_t finished = state == NODE_JOB_HELD ? reading->scan.end : job_sum_finished(job);
     return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
                              .kind = "delete_messages",

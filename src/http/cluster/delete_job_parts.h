@@ -9,10 +9,11 @@
 
 /* One job, with the totals of its parts. */
 struct job_sum {
-    /* the first running part, or else the first that is not is_elsewhere, or any; its strings are in request_scratch */
+    /* A copy of one part, which supplies what all parts have in common. It is the first running part, or else the
+     * first that is not is_elsewhere, or else any. Its strings are in request_scratch. */
     struct msg_delete_job first;
     uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
-    /* the finished parts that are not applied everywhere, not purged everywhere, and not confirmed */
+    /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
     uint32_t unapplied, unpurged, unconfirmed;
     uint64_t deletes, messages, held_messages, ended_ms;
     bool has_old_part; /* msg_delete_job.is_old */
@@ -48,11 +49,13 @@ bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job
  * may have been shown as done before. */
 bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job);
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
-/* A job that has begun in some slots only can be cancelled too. That takes it off the list of open jobs. */
+/* Returns whether the job can be cancelled. That includes a job that has begun in only some slots: cancelling takes
+ * it off the list of open jobs. */
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job);
 /* Whether every slot has finished its part, and every node has purged it. */
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job);
-/* Says what a job with held parts has left, and what to do. The text is in the request's arena. */
+/* Returns a text that says what a legal hold has kept of the job's messages, and what the client can do. The text is
+ * in the request's arena. */
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the job without items. The caller owns view.details. */
 struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job);

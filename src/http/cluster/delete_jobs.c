@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Begins, shows, certifies and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the purge or for
- * consumers. */
+/* Begins, shows, certifies and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the
+ * purge or for consumers. */
 #include "http/cluster/delete_jobs.h"
 
 #include <stdio.h>
@@ -33,14 +33,15 @@ static void end_beginning(struct request *req)
     beginning->next(req, beginning->is_repeated);
 }
 
-/* If the command has failed, slot 0 keeps a hint that the job may be incomplete. Lists check that hint, so the client
- * need not know. */
+/* Handles the result of DELETE_JOB_SPREAD, and ignores an error. Slot 0 then keeps its hint that the job may be
+ * incomplete. Lists check that hint against all slots, so the client need not know. */
 static void spread_noted(struct request *req)
 {
     node_call_free_result(&req->call);
     end_beginning(req);
 }
 
+/* Sends a command to slot 0, with a full request timeout of its own. */
 static void send_to_slot_0(struct request *req, const struct command *command, request_handler *next)
 {
     req->timed_from_ms = clock_mono_ms();
@@ -48,6 +49,7 @@ static void send_to_slot_0(struct request *req, const struct command *command, r
     request_wait_calls(req, &req->call, 1, next);
 }
 
+/* Tells slot 0 that all slots have the job. */
 static void begun_everywhere(struct request *req)
 {
     const struct beginning *beginning = req->state;
@@ -63,11 +65,15 @@ static void begun_in_slot_0(struct request *req)
         reply_call_error(req, &req->call);
         return;
     }
+
+    /* The other slots get the start time from slot 0, so that all parts of the job have the same one. */
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
     node_call_free_result(&req->call);
     slot_commands_send(req, &beginning->command, 1, begun_everywhere);
 }
 
+/* Sends the command to slot 0. The memory for the other slots is reserved first, so that a request that lacks it is
+ * refused before it has changed anything. */
 static void begin_in_slot_0(struct request *req)
 {
     const struct beginning *beginning = req->state;
@@ -79,7 +85,8 @@ static void begin_in_slot_0(struct request *req)
         reply_problem(req, err, &why);
 }
 
-/* A retry should not write the selector's names into the Raft logs again. */
+/* Begins the job unless all slots already have it. A retry should not write the selector's names into the Raft logs
+ * again. */
 static void begin_unless_known(struct request *req)
 {
     struct beginning *beginning = req->state;
@@ -96,6 +103,7 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
     *beginning =
         (struct beginning){{.ids = &beginning->command.delete_job.job, .count = 1}, *command, next, req->state, false};
     req->state = beginning;
+
     if (may_be_known)
         job_parts_read(req, begin_unless_known);
     else
@@ -106,11 +114,11 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
 
 enum job_wait { WAIT_NONE, WAIT_PURGED, WAIT_CONFIRMED };
 
-/* A slot that has not finished its part, or whose replicas have not. */
+/* The part of a slot that has not ended yet, or that not all replicas have applied or purged. */
 struct open_part {
     uint32_t slot;
     bool has_ended;
-    bool is_applied_everywhere; /* so only the purge is missing */
+    bool is_applied_everywhere; /* if true, only the purge is missing */
     uint64_t index;             /* log index of the job's end; before that, of its latest delete or of its beginning */
     enum purge_scope scope;
 };
@@ -127,6 +135,7 @@ struct one_job {
     bool has_asked_replicas;
 };
 
+/* Records, for one slot's part, the log index that consumers must confirm, and whether the part is still open. */
 static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
 {
     struct one_job *job = (struct one_job *)reading;
@@ -141,6 +150,7 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
                                is_done ? part->ended_index : last_index, purge_scope_of(part->erases)};
 }
 
+/* Sets req->state to a new struct one_job for the job that the path names. */
 static struct one_job *prepare(struct request *req)
 {
     struct one_job *job = req->state = arena_zero(&req->arena, sizeof(*job));
@@ -159,10 +169,13 @@ static bool is_missing(struct request *req, const struct one_job *job)
 {
     if (job_sum_exists(&job->reading, sum_of(job)))
         return false;
+
+    /* A slot that could not be read may have the job. */
     if (job->reading.unread > 0) {
         reply_call_error(req, &job->reading.fault);
         return true;
     }
+
     struct why why;
     uint32_t slots = job->reading.scan.end, left = job_sum_slots(sum_of(job));
     if (left > 0)
@@ -176,6 +189,7 @@ static bool is_missing(struct request *req, const struct one_job *job)
     return true;
 }
 
+/* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. */
 static enum err take_confirmations(struct request *req, struct one_job *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);
@@ -198,6 +212,7 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
     items[0] = (struct node_job_item){.slot = part->slot, .result = "running"};
     if (call->err != OK)
         snprintf(items[0].reason, sizeof(items[0].reason), "%s", err_slug(call->err));
+
     for (uint32_t i = 0; call->err == OK && i < call->admin->items_count; i++) {
         const struct node_admin_item *replica = &call->admin->items[i];
         bool is_pending = replica->unheard || replica->applied < part->index;
@@ -210,8 +225,8 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
     return count;
 }
 
-/* Lists the nodes that have not purged a part, as in "node 2 (node_down), node 3 (iterator)". req->calls has the answers
- * for job->open. */
+/* Lists the nodes that have not purged a part, as in "node 2 (node_down), node 3 (iterator)". req->calls has the
+ * answers for job->open. */
 static void list_unpurged(struct request *req, const struct one_job *job, struct buf *out)
 {
     struct node_set listed = {0};
@@ -219,6 +234,8 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
         const struct node_call *call = &req->calls[i];
         for (uint32_t k = 0; call->err == OK && k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
+
+            /* The set grows only for a new node, so each node is listed once. */
             uint32_t count = listed.count;
             if (replica->purged[job->open[i].scope] < job->open[i].index)
                 node_set_add(&listed, (uint32_t)replica->node);
@@ -236,6 +253,7 @@ static const char *describe_unpurged(struct request *req, const struct one_job *
     buf_append_string(&text, "waits for ");
     size_t empty = text.len;
     list_unpurged(req, job, &text);
+
     const char *ret = text.len == empty ? NULL : arena_string(&req->arena, buf_bytes(&text));
     buf_done(&text);
     return ret;
@@ -247,7 +265,7 @@ static void free_answers(struct request *req, const struct one_job *job)
         node_call_free_result(&req->calls[i]);
 }
 
-/* Whether the client asks for the certificate of a job that has finished, but had to leave something. */
+/* Returns whether the client asks for the certificate of a job in which a legal hold has kept something. */
 static bool is_refused_for_hold(const struct one_job *job)
 {
     return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
@@ -261,6 +279,7 @@ static void certify(struct request *req, const struct one_job *job)
     const char *waits = describe_unpurged(req, job);
     struct why why;
     free_answers(req, job);
+
     if (job->reading.unread > 0) {
         reply_call_error(req, &job->reading.fault);
         return;
@@ -274,6 +293,8 @@ static void certify(struct request *req, const struct one_job *job)
         certificate_reply(req, NULL, &job->confirmations);
         return;
     }
+
+    /* There is no certificate. Tell the client whether it is worth waiting for one. */
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
@@ -296,6 +317,9 @@ static void show(struct request *req, const struct one_job *job)
         reply_call_error(req, &job->reading.fault);
         return;
     }
+
+    /* A running job gets items for each open part that is not applied everywhere. Parts beyond SHOWN_SLOTS_MAX are
+     * only counted, as left out. */
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
     size_t most = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
@@ -307,15 +331,18 @@ static void show(struct request *req, const struct one_job *job)
         }
     }
     view.items = items;
+
     if (job->wait == WAIT_PURGED && view.state == NODE_JOB_DONE)
         view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));
+
     free_answers(req, job);
     job_reply(req, &view);
 }
 
 static void job_read(struct request *req);
 
+/* Reads the job from all slots again, with a full request timeout. */
 static void read_again(struct request *req)
 {
     struct one_job *job = req->state;
@@ -324,14 +351,15 @@ static void read_again(struct request *req)
     job_parts_read(req, job_read);
 }
 
-/* Whether the answers in req->calls show that every replica has reached every open part. Their leaders have then
- * recorded that. */
+/* Returns whether the answers in req->calls show that every replica has applied, or purged, every open part. The
+ * leaders of the slots have then recorded that. */
 static bool have_all_reached(const struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++) {
         const struct node_call *call = &req->calls[i];
         if (call->err != OK || !job->open[i].has_ended)
             return false;
+
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
             raft_index purged = replica->purged[job->open[i].scope];
@@ -349,43 +377,52 @@ static void replicas_answered(struct request *req)
         show(req, job);
         return;
     }
+
+    /* The job was read before the leaders recorded that all replicas have caught up. Read it again, but only once. */
     job->has_asked_replicas = true;
     free_answers(req, job);
     read_again(req);
 }
 
-/* Whether the client waits for a state that the job has not reached, and may still reach. */
+/* Returns whether the client waits for a state that the job has not reached, and may still reach. */
 static bool is_awaited(const struct one_job *job)
 {
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     bool will_be_purged = state != NODE_JOB_FAILED && state != NODE_JOB_CANCELLED;
     if (is_refused_for_hold(job))
         return false;
+
     if (job->wait == WAIT_PURGED)
         return will_be_purged && !job_sum_is_purged(&job->reading, sum_of(job));
     return job->wait == WAIT_CONFIRMED && state != NODE_JOB_FAILED && !job->confirmations.is_confirmed;
 }
 
+/* Runs when the job and the consumers have been read. Polls again if the client still waits, and otherwise goes on
+ * to the reply. */
 static void consumers_read(struct request *req)
 {
     struct one_job *job = req->state;
     uint64_t now_ms = req->timed_from_ms = clock_mono_ms();
     struct why why = {.err = OK};
-    /* After an error, a reply with the job has confirmed_everywhere: null. */
+    /* Only a certificate needs the consumers. After an error, a reply with the job has confirmed_everywhere: null. */
     if (take_confirmations(req, job, &why) != OK && job->wants_certificate) {
         reply_problem(req, why.err, &why);
         return;
     }
+
     if (is_awaited(job) && now_ms < job->until_ms && !http_is_stopping(req->http)) {
         uint64_t pause_ms = job->pause_ms;
         job->pause_ms = MIN(2 * pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
         request_wait_until(req, MIN(now_ms + pause_ms, job->until_ms), read_again);
         return;
     }
+
     if (job->open_count == 0) {
         show(req, job);
         return;
     }
+
+    /* Ask how far the replicas of the open parts are, so that the reply can say what the job waits for. */
     struct node_call *calls = arena_alloc(&req->arena, job->open_count * sizeof(*calls));
     for (uint32_t i = 0; i < job->open_count; i++) {
         request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open[i].slot);
@@ -400,6 +437,7 @@ static void job_read(struct request *req)
         confirmations_ask(req, consumers_read);
 }
 
+/* Parses the query parameters wait_for and wait. */
 static enum err read_wait(struct request *req, struct one_job *job, struct why *why)
 {
     struct bytes text;
@@ -411,6 +449,7 @@ static enum err read_wait(struct request *req, struct one_job *job, struct why *
         job->wait = WAIT_CONFIRMED;
     else
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'");
+
     job->pause_ms = FIRST_PAUSE_MS;
     return confirmations_read_wait(req, true, &job->until_ms, why);
 }
@@ -433,9 +472,11 @@ void job_certificate_run(struct request *req)
     job->wants_certificate = true;
     job->wait = WAIT_PURGED;
     job->pause_ms = FIRST_PAUSE_MS;
+
     enum err err = confirmations_read_wait(req, false, &job->until_ms, &why);
     if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
+
     if (err == OK)
         job_parts_read(req, job_read);
     else
@@ -444,6 +485,7 @@ void job_certificate_run(struct request *req)
 
 /* ---- cancelling ------------------------------------------------------------------------------- */
 
+/* Reads the job again, so that the reply shows it as cancelled. */
 static void cancelled(struct request *req)
 {
     prepare(req);
@@ -455,6 +497,7 @@ static void cancel(struct request *req)
     const struct one_job *job = req->state;
     if (is_missing(req, job))
         return;
+
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     if (!job_sum_is_cancellable(&job->reading, sum_of(job))) {
         struct why why;
@@ -464,6 +507,7 @@ static void cancel(struct request *req)
         reply_problem(req, ERR_CONFLICT, &why);
         return;
     }
+
     struct command *command = arena_zero(&req->arena, sizeof(*command));
     command->kind = COMMAND_DELETE_JOB;
     command->delete_job.step = DELETE_JOB_CANCEL;

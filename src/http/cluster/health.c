@@ -28,27 +28,32 @@ struct ready_check {
     struct node_ready_result result;
 };
 
+/* Parses the query parameter `exclude`, a comma-separated list of names, and marks these checks as excluded. */
 static enum err read_excluded(struct request *req, struct ready_check *checks, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "exclude", &text))
         return OK;
+
     for (size_t start = 0; start <= text.len;) {
         size_t end = start, i = 0;
         while (end < text.len && text.data[end] != ',')
             end++;
         struct bytes name = bytes_of(text.data + start, end - start);
+
         while (i < NODE_READY_CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
             i++;
         if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
+
         checks[i].is_excluded = true;
         start = end + 1;
     }
     return OK;
 }
 
+/* Sets the result of each check. The node also counts as stopping while only its HTTP server has begun to stop. */
 static void fill_checks(struct request *req, struct node_cluster *cluster, struct ready_check *checks)
 {
     struct node_ready_result results[NODE_READY_CHECKS];
@@ -62,6 +67,7 @@ static void fill_checks(struct request *req, struct node_cluster *cluster, struc
 static json_t *warnings_json(const struct node_cluster *cluster)
 {
     char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""};
+
     if (cluster->slots_read_only > 0)
         snprintf(texts[0], sizeof(texts[0]),
                  "writes are refused in %u of %u slots because of damaged data, the first is slot %u: see "
@@ -79,6 +85,7 @@ static json_t *warnings_json(const struct node_cluster *cluster)
                  "%u of %u slots cannot be copied to other nodes, because rows of their only copy "
                  "are damaged; the first is slot %u: see /v1/alarms",
                  cluster->slots_uncopyable, cluster->slots_total, cluster->first_uncopyable);
+
     json_t *warnings = json_array();
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         if (texts[i][0] != '\0')
@@ -120,6 +127,7 @@ static void write_checks_text(struct buf *out, const struct ready_check *checks)
                    describe_check(&checks[i]));
 }
 
+/* Replies with 200, as JSON or as text. */
 static void write_ready(struct request *req, const struct node_cluster *cluster, const struct ready_check *checks,
                         bool is_verbose)
 {
@@ -130,16 +138,19 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
             JTREE_OBJECT({"status", jtree_text("ready")}, {"checks", checks_json(checks)}, {"warnings", warnings}));
         return;
     }
+
     if (is_verbose)
         write_checks_text(&req->out, checks);
     buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
     if (is_verbose || cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0)
         JTREE_EACH (warning, warnings)
             buf_printf(&req->out, "warning: %s\n", json_string_value(warning));
+
     json_decref(warnings);
     reply_send(req, 200, req->accepts);
 }
 
+/* Replies with the error of the check that has failed, and with the results of all checks. */
 static void write_unready(struct request *req, const struct ready_check *failed, const struct ready_check *checks)
 {
     struct why why;
@@ -160,7 +171,8 @@ struct restart_wait {
     uint64_t end_ms;
 };
 
-/* The route needs no token, but the reason names files and can quote them. So only an admin gets it. */
+/* Replies that this node could not start again. The route needs no token, but the reason names files and can quote
+ * them. So only an admin gets the reason. */
 static void refuse_restart(struct request *req, const struct why *reason)
 {
     bool is_admin = req->http->access->path == NULL || (access_token_roles(req) & ROLE_ADMIN) != 0;
@@ -169,6 +181,8 @@ static void refuse_restart(struct request *req, const struct why *reason)
     reply_problem(req, ERR_CONFLICT, &why);
 }
 
+/* Polls until the main thread has checked whether this node could start again. Then checks the slots, or replies
+ * with an error. */
 static void await_restart_check(struct request *req)
 {
     const struct restart_wait *wait = req->state;
@@ -191,7 +205,7 @@ static void await_restart_check(struct request *req)
     }
 }
 
-/* A node is safe to stop if it could start again, and no slot needs it. */
+/* Begins to check whether this node is safe to stop. It is if it could start again, and no slot needs it. */
 static void check_stop(struct request *req)
 {
     struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
@@ -205,12 +219,16 @@ static void check_stop(struct request *req)
 }
 
 /* ---- the reply of readyz -------------------------------------------------------------------------- */
+
+/* Answers GET /readyz. With `maintenance` it runs twice: first to begin check_stop, and then with is_safe if that check
+ * has passed. */
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
     struct ready_check checks[NODE_READY_CHECKS] = {{.is_excluded = false}};
     bool is_verbose = false, maintenance = false;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+
     enum err err = query_bool(&req->query, "verbose", &is_verbose, &why);
     if (err == OK)
         err = query_bool(&req->query, "maintenance", &maintenance, &why);
@@ -220,10 +238,12 @@ static void readyz_answer(struct request *req, bool is_safe)
         reply_problem(req, err, &why);
         return;
     }
+
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
-    /* `maintenance` asks whether this node can be stopped, and a node that is behind can */
+    /* `maintenance` asks whether this node can be stopped. It can, even if its replicas are behind. */
     checks[NODE_READY_REPLICAS].is_excluded |= maintenance;
+
     const struct ready_check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);
@@ -251,6 +271,7 @@ void version_run(struct request *req)
     struct node *node = http_node(req->http);
     certificate_key_public(node_key(node), key);
     certificate_key_format(key, key_text);
+
     reply_json_take(req, 200,
                     JTREE_OBJECT({"name", jtree_text("lethe")}, {"version", jtree_text(LETHE_VERSION)},
                                  {"api", jtree_text("v1")}, {"feature_level", jtree_u64(node_feature_level(node))},

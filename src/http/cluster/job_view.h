@@ -22,8 +22,8 @@ struct job_view {
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
     json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
-    /* number of items: results for single slots, nodes or families of rows. A list of jobs has this number, but not the
-     * items */
+    /* An item is the result for one slot, node or family of rows. A list of jobs shows items_count, but not the
+     * items. */
     uint32_t items_count;
     const struct node_job_item *items;
     uint32_t items_len, items_left_out; /* the length of `items`; the number omitted for lack of space */
@@ -46,7 +46,7 @@ struct job_list {
 
 /* Finishes the request with a job and its items. Frees job->details, as job_list_add does. */
 void job_reply(struct request *req, const struct job_view *job);
-/* Adds a job to the reply if the filter selects it, and returns whether it does. */
+/* Adds a job to the reply if the list's filter selects it. Returns whether the job was added. */
 bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job);
 /* Runs the next provider, or finishes the request. */
 void job_list_continue(struct request *req, struct job_list *list);

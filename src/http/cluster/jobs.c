@@ -38,14 +38,16 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
-/* Returns the provider for "delete-<hex digits>", "members-<revision>" or "<node>-<start>-<number>". Any other id goes
- * to the NODE provider, which reports that there is no such job. */
+/* Returns the provider for an id of the form "delete-<hex digits>", "members-<revision>" or
+ * "<node>-<start>-<number>". Any other id goes to the NODE provider, which reports that there is no such job.
+ * *ret_number gets the revision or the node in the id, or 0. */
 static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 {
     struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
     bool is_delete = hex.len == DELETE_JOBS_DIGITS;
     for (size_t i = 0; is_delete && i < hex.len; i++)
         is_delete = memchr("0123456789abcdef", hex.data[i], 16) != NULL;
+
     *ret_number = node_job_owner(id);
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
         return &providers[OPERATIONS];
@@ -54,12 +56,14 @@ static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
+/* Returns a job as JSON, without its items. Takes ownership of job->details. */
 static json_t *summary_json(const struct job_view *job)
 {
     uint64_t thousandths = job->done * 1000 / job->total; /* rounded down, so that 1 means finished */
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
     bool is_cancellable = job->cancel == JOB_CANCEL_ALLOWED || (job->cancel == JOB_CANCEL_UNTIL_ENDED && !has_ended);
+
     json_t *json = JTREE_OBJECT(
         {"id", jtree_text(job->id)}, {"kind", jtree_text(job->kind)},
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
@@ -79,6 +83,7 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
     bool has_result = item->node == 0, is_family = item->family != NULL;
+
     json_t *nodes = json_array();
     for (*at += has_result; *at < job->items_len; ++*at) {
         const struct node_job_item *part = &job->items[*at];
@@ -87,6 +92,7 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
         json_array_append_new(nodes, JTREE_OBJECT({"node", jtree_u64(part->node)}, {"result", jtree_text(part->result)},
                                                   {"reason", jtree_nonempty(part->reason)}));
     }
+
     return JTREE_OBJECT({"slot", jtree_known(!is_family, item->slot)},
                         {"family", is_family ? jtree_text(item->family) : NULL},
                         {"result", has_result ? jtree_text(item->result) : NULL},
@@ -102,6 +108,7 @@ void job_reply(struct request *req, const struct job_view *job)
     json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out));
     jtree_append_take(&req->out, json);
     req->out.len--; /* removes the closing brace */
+
     buf_append_string(&req->out, ",\"items\":[");
     for (uint32_t at = 0; at < job->items_len;)
         jtree_append_take(&req->out, item_json(job, &at));
@@ -134,6 +141,8 @@ void job_list_continue(struct request *req, struct job_list *list)
         providers[list->next++].list(req, list);
         return;
     }
+
+    /* All providers have run. Close the array of jobs, and say where the next page begins. */
     buf_printf(&req->out, "],\"more\":%s,\"next_cursor\":", list->has_more ? "true" : "false");
     if (list->has_more) {
         buf_put_u8(&req->out, '"');
@@ -142,10 +151,12 @@ void job_list_continue(struct request *req, struct job_list *list)
     } else {
         buf_append_string(&req->out, "null");
     }
+
     buf_append_string(&req->out, ",\"unknown\":");
     jtree_append_take(&req->out, jtree_nonempty(list->unknown));
     buf_append_string(&req->out, ",\"unreachable\":");
     jtree_append_take(&req->out, list->reports != NULL ? reports_unreachable_json(list->reports) : json_array());
+
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -156,6 +167,7 @@ static enum err read_filter(struct bytes text, struct job_list *list, struct why
         list->filter = JOB_FILTER_OPEN;
         return OK;
     }
+
     list->filter = JOB_FILTER_STATE;
     for (list->state = NODE_JOB_QUEUED; list->state < NODE_JOB_STATES; list->state++)
         if (bytes_is_equal(text, bytes_of_string(node_job_state_slug(list->state))))
@@ -164,6 +176,7 @@ static enum err read_filter(struct bytes text, struct job_list *list, struct why
                    "'state' must be 'open', 'queued', 'running', 'done', 'held', 'failed' or 'cancelled'");
 }
 
+/* Parses the query parameters of GET /v1/jobs, and chooses the providers to ask. */
 static enum err read_list(struct request *req, struct job_list *list, struct why *why)
 {
     struct bytes state = BYTES_NONE, text;
@@ -172,17 +185,21 @@ static enum err read_list(struct request *req, struct job_list *list, struct why
     enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &limit, why);
     if (err == OK && query_find(&req->query, "state", &state))
         err = read_filter(state, list, why);
+
     list->limit = (uint32_t)limit;
     list->scope = cursor_scope("jobs", (struct channel){0}, state);
     list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
     list->end = DELETES + 1;
     if (err != OK)
         return err;
+
+    /* Only an admin sees the jobs of the other providers, and they are all on the first page. */
     if (!query_find(&req->query, "cursor", &text)) {
         if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
             list->end = PROVIDERS;
         return OK;
     }
+
     err = cursor_parse(text, list->scope, &req->arena, &cursor, why);
     if (err == OK)
         list->below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
@@ -198,24 +215,28 @@ void jobs_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     buf_append_string(&req->out, "{\"jobs\":[");
     job_list_continue(req, list);
 }
 
 /* ---- one job --------------------------------------------------------------------------------- */
 
+/* Shows or cancels the job that the path names, if the caller's role allows it. */
 static void run_provider(struct request *req, bool cancels)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
     uint64_t number = 0;
     const struct provider *provider = parse_id(req->name, &number);
+
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;
     if (err == OK && provider->needs_admin)
         err = access_check_role(req, ROLE_ADMIN, &why);
     if (err == OK && provider != &providers[DELETES] &&
         (query_has(&req->query, "wait") || query_has(&req->query, "wait_for")))
         err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'wait_for' are only allowed for jobs that delete messages");
+
     if (err != OK)
         reply_problem(req, err, &why);
     else if (cancels)

@@ -6,6 +6,7 @@
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
+/* Replies with 204 once the time of the backup, req->number, is on disk. Until then, polls with the handler `again`. */
 static void reply_when_stored(struct request *req, enum node_backup_kind kind, void (*again)(struct request *req))
 {
     if (node_last_backup_ms(http_node(req->http), kind) >= req->number) {
@@ -27,6 +28,7 @@ static void await_full(struct request *req)
     reply_when_stored(req, NODE_BACKUP_FULL, await_full);
 }
 
+/* Checks that the cluster_id in the body is that of this cluster. */
 static enum err check_identity(struct request *req, const struct jvalue *body, struct why *why)
 {
     struct bytes identity = BYTES_NONE;

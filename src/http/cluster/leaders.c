@@ -37,6 +37,7 @@ static void finish(struct request *req)
     json_t *moves = json_array(), *before = json_object(), *after = json_object();
     for (uint32_t i = 0; i < balance->plan.moves_count; i++)
         json_array_append_new(moves, move_json(balance, i));
+
     for (uint32_t i = 0; i < balance->plan.nodes_count; i++) {
         const struct node_leader_count *count = &balance->plan.nodes[i];
         char node[24];
@@ -44,11 +45,13 @@ static void finish(struct request *req)
         json_object_set_new(before, node, jtree_u64(count->before));
         json_object_set_new(after, node, jtree_u64(count->after));
     }
+
     reply_json_take(req, 200,
                     JTREE_OBJECT({"dry_run", json_boolean(balance->is_dry_run)}, {"moves", moves},
                                  {"leaders_before", before}, {"leaders_after", after}));
 }
 
+/* Takes a move that has failed out of the plan's counts: the old leader keeps the slot. */
 static void count_failed(struct node_leader_plan *plan, const struct node_leader_move *move)
 {
     for (uint32_t i = 0; i < plan->nodes_count; i++) {
@@ -60,6 +63,7 @@ static void count_failed(struct node_leader_plan *plan, const struct node_leader
 
 static void move_some(struct request *req);
 
+/* Records the results of the last batch of moves, and then starts the next batch or replies. */
 static void some_moved(struct request *req)
 {
     struct balance *balance = req->state;
@@ -69,24 +73,28 @@ static void some_moved(struct request *req)
         if (req->calls[i].err != OK)
             count_failed(&balance->plan, &balance->plan.moves[at]);
     }
+
     if (balance->started == balance->plan.moves_count)
         finish(req);
     else
         move_some(req);
 }
 
+/* Starts the next batch of moves. */
 static void move_some(struct request *req)
 {
     struct balance *balance = req->state;
     uint32_t count = balance->plan.moves_count - balance->started;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
+
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
         const struct node_leader_move *move = &balance->plan.moves[balance->started + i];
         request_prepare_call(req, &calls[i], NODE_CALL_TRANSFER, move->slot);
         calls[i].transfer.to = move->to;
     }
+
     balance->started += count;
     request_wait_calls(req, calls, count, some_moved);
 }
@@ -96,6 +104,7 @@ void leaders_balance_run(struct request *req)
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     struct balance *balance = req->state = arena_zero(&req->arena, sizeof(*balance));
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &balance->is_dry_run, &why);
@@ -103,9 +112,11 @@ void leaders_balance_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     struct node_leader_plan *plan = &balance->plan;
     node_plan_leaders(http_node(req->http), &req->arena, plan);
     balance->results = arena_zero(&req->arena, (plan->moves_count + 1) * sizeof(struct result));
+
     if (balance->is_dry_run || plan->moves_count == 0)
         finish(req);
     else

@@ -26,17 +26,22 @@ static void write_histogram(struct buf *buf, const char *prefix, const char *nam
 {
     uint64_t sum = 0;
     metrics_head(buf, prefix, name, "histogram", help);
+
+    /* Prometheus buckets are cumulative. Bucket i has the durations up to 16 * 2^i microseconds, and the last one
+     * has all longer ones. */
     for (int i = 0; i < NODE_HISTOGRAM_BUCKETS - 1; i++) {
         sum += histogram->buckets[i];
         buf_printf(buf, "%s%s_bucket{le=\"%g\"} %llu\n", prefix, name, (double)((uint64_t)16 << i) / 1e6,
                    (unsigned long long)sum);
     }
+
     sum += histogram->buckets[NODE_HISTOGRAM_BUCKETS - 1];
     buf_printf(buf, "%s%s_bucket{le=\"+Inf\"} %llu\n%s%s_sum %.6f\n%s%s_count %llu\n", prefix, name,
                (unsigned long long)sum, prefix, name, (double)histogram->sum_us / 1e6, prefix, name,
                (unsigned long long)sum);
 }
 
+/* Writes the counters, gauges and histograms that the tables of node/metrics.h list. */
 static void write_node(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
 #define X(field, name, help) metrics_write(out, prefix, name, "counter", help, metrics->field);
@@ -84,16 +89,19 @@ static void write_process(struct buf *out)
         {"process_threads", "Threads of the process.", process.threads},
         {"process_start_time_seconds", "Start time of the process, in seconds since 1970.", process.started_ms / 1000},
     };
+
     for (size_t i = 0; i < ARRAY_LEN(gauges); i++) {
         if (gauges[i].value == 0)
             continue;
         metrics_write(out, "", gauges[i].name, "gauge", gauges[i].help, gauges[i].value);
     }
+
     metrics_head(out, "", "process_cpu_seconds_total", "counter", "CPU time of all threads.");
     buf_printf(out, "process_cpu_seconds_total %llu.%06llu\n", (unsigned long long)(process.cpu_us / 1000000),
                (unsigned long long)(process.cpu_us % 1000000));
 }
 
+/* Writes a counter that has one series for each result of a comparison. */
 static void write_results(struct buf *out, const char *prefix, const char *name, const char *help, uint64_t ok,
                           uint64_t diverged, uint64_t unchecked)
 {
@@ -112,13 +120,15 @@ static void write_checks(struct buf *out, const char *prefix, const struct node_
                   metrics->checks_diverged_total, metrics->checks_unchecked_total);
 }
 
-/* Writes the expiry of the certificates that are configured. */
+/* Writes when the TLS certificates expire. peers_s is that time for the connections between nodes; 0: they have no
+ * TLS. */
 static void write_certificates(struct request *req, const char *prefix, uint64_t peers_s)
 {
     static const char name[] = "certificate_expiry_timestamp_seconds";
     uint64_t http_s = req->http->certificate_expiry_s;
     if (http_s == 0 && peers_s == 0)
         return;
+
     metrics_head(&req->out, prefix, name, "gauge", "Expiry time of the certificate, in seconds since 1970.");
     if (http_s != 0)
         buf_printf(&req->out, "%s%s{use=\"http\"} %llu\n", prefix, name, (unsigned long long)http_s);
@@ -132,6 +142,7 @@ void metrics_run(struct request *req)
     struct node_metrics *metrics = arena_zero(&req->arena, sizeof(*metrics));
     struct buf *out = &req->out;
     node_get_metrics(http_node(req->http), metrics);
+
     metrics_head(out, prefix, "build_info", "gauge", "Version of the server. The value is always 1.");
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node(out, prefix, metrics);
@@ -143,9 +154,11 @@ void metrics_run(struct request *req)
         request_yield(req, metrics_run);
         return;
     }
+
     metrics_write_alarms(req, prefix);
     write_catchups(out, prefix, metrics);
     write_checks(out, prefix, metrics);
+
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
     metrics_write(out, prefix, "http_readers", "gauge", "Syncs that wait, and streams.", req->http->readers_count);
     metrics_write(out, prefix, "http_inflight_bytes", "gauge", "Size of the request bodies and replies in memory.",
@@ -153,6 +166,7 @@ void metrics_run(struct request *req)
     metrics_write(out, prefix, "http_connections_refused_total", "counter",
                   "Connections that got 503 or were closed, because the node or their address had too many.",
                   req->http->refused_connections);
+
     metrics_write_requests(req, prefix);
     write_certificates(req, prefix, metrics->peer_certificate_expiry_s);
     metrics_write(out, prefix, "log_lines_dropped_total", "counter", "Log lines that could not be written to stderr.",

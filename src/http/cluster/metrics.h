@@ -5,6 +5,7 @@
 
 #include "http/request/request.h"
 
+/* Writes the HELP and TYPE lines of a metric. The caller appends its series. */
 void metrics_head(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help);
 /* Writes the HELP and TYPE lines and the value of a metric without labels. */
 void metrics_write(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help,

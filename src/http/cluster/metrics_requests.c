@@ -11,12 +11,14 @@ static uint64_t get(const atomic_uint_fast64_t *value)
 static const char *const operation_names[STATS_OPERATIONS] = {
     [STATS_OTHER] = "other", [STATS_SEND] = "send", [STATS_READ] = "read", [STATS_DELETE] = "delete"};
 
+/* Writes the request counts of one route, one series for each class of status (1xx to 5xx). */
 static void write_route(const struct stats_route *route, struct stats_labels labels, const char *prefix,
                         struct buf *buf)
 {
     for (int digit = 1; digit <= STATS_CLASSES; digit++) {
         uint64_t count = get(&route->by_class[digit - 1]);
-        /* Successes and errors have a series from the start, because rate() misses the first value of a series. */
+        /* The classes 2xx, 4xx and 5xx have a series from the start, because rate() in Prometheus misses the first
+         * value of a series. */
         if (count == 0 && (digit == 1 || digit == 3))
             continue;
         buf_printf(buf, "%shttp_requests_total{operation=\"%s\",route=\"%s\",code=\"%dxx\"} %llu\n", prefix,
@@ -28,11 +30,14 @@ static void write_latency(const struct stats_latency *latency, const char *opera
                           struct buf *buf)
 {
     unsigned long long count = 0;
+
+    /* Prometheus buckets are cumulative. The last one has no upper bound. */
     for (int i = 0; i < STATS_BUCKETS; i++) {
         count += get(&latency->buckets[i]);
         buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %llu\n", prefix, operation,
                    stats_bounds_us[i] / 1e6, count);
     }
+
     count += get(&latency->buckets[STATS_BUCKETS]);
     buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"+Inf\"} %llu\n", prefix, operation, count);
     buf_printf(buf, "%shttp_request_seconds_sum{operation=\"%s\"} %.6f\n", prefix, operation,
@@ -55,6 +60,7 @@ void metrics_write_requests(struct request *req, const char *prefix)
     struct http_stats *stats = arena_zero(&req->arena, sizeof(*stats));
     for (uint32_t i = 0; i < req->http->options.threads; i++)
         stats_sum(stats, &req->http->stats[i]);
+
     metrics_head(
         buf, prefix, "http_requests_total", "counter",
         "HTTP requests by route and class of status. The operation of a route is send, read, delete or other.");
@@ -62,6 +68,7 @@ void metrics_write_requests(struct request *req, const char *prefix)
         if (req->http->labels[i].route != NULL)
             write_route(&stats->routes[i], req->http->labels[i], prefix, buf);
     write_errors(stats, prefix, buf);
+
     metrics_head(
         buf, prefix, "http_request_seconds", "histogram",
         "Duration of sends, reads and deletes, until the client has read the reply. Syncs that wait are left out.");

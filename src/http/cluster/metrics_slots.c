@@ -15,7 +15,7 @@ struct slot_gauge {
 
 #define FIELD(name) .offset = offsetof(struct node_slot, name)
 
-/* These names are requirements. They stay, although Prometheus reserves the suffix _count for histograms. */
+/* The requirements prescribe these names. They stay, although Prometheus reserves the suffix _count for histograms. */
 static const struct slot_gauge slot_gauges[] = {
     {"raft_log_count", "Entries in the Raft log of the slot.", FIELD(log_count)},
     {"raft_log_size_bytes",
@@ -37,6 +37,7 @@ struct pending {
     bool is_unknown;           /* the records cannot be read */
 };
 
+/* The totals over all slots. */
 struct sums {
     uint64_t led, without_leader, at_risk, amnesia, quarantined, undecided;
     uint64_t lagging;
@@ -56,6 +57,7 @@ static const char *const state_names[] = {[NODE_PROBE] = "probe",
 static const char *const checked_names[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
+/* Returns the entry for a node in sums->pending, and adds it if it is new. Returns NULL if the array is full. */
 static struct pending *pending_of(struct sums *sums, node_id node)
 {
     for (uint32_t i = 0; i < sums->pending_count; i++)
@@ -63,6 +65,7 @@ static struct pending *pending_of(struct sums *sums, node_id node)
             return &sums->pending[i];
     if (sums->pending_count == NODE_MEMBERS_MAX)
         return NULL;
+
     struct pending *pending = &sums->pending[sums->pending_count++];
     *pending = (struct pending){.node = node};
     return pending;
@@ -76,9 +79,11 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
     struct pending *pending = pending_of(sums, replica->node);
     if (pending == NULL || replica->applied_index >= slot->applied_index)
         return;
+
     pending->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0 || sums->deletes_left == 0)
         return;
+
     uint64_t count = 0, oldest_ms = 0;
     enum err err = node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, sums->may_wait,
                                       &count, &oldest_ms, NULL);
@@ -87,6 +92,7 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
         pending->is_unknown = true; /* the metrics of this replica are left out */
         return;
     }
+
     sums->deletes_left -= count;
     pending->count += count;
     if (count > 0 && (pending->oldest_ms == 0 || oldest_ms < pending->oldest_ms))
@@ -106,16 +112,19 @@ static bool is_lagging(const struct node *node, const struct node_replica *repli
     return replica->lag > node_lag_threshold(node);
 }
 
+/* Adds a slot that this node leads, and its other replicas, to the sums. */
 static void add_led(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     struct node *node = http_node(req->http);
     uint32_t voters = 0, alive = 0;
     sums->led++;
     sums->undecided += slot->undecided;
+
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
         voters += !replica->learner;
         alive += !replica->learner && replica->state != NODE_DOWN;
+
         if (replica->node == node_self(node))
             continue;
         sums->states[replica->state]++;
@@ -123,8 +132,8 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
         sums->lagging += is_lagging(node, replica);
         add_pending(node, slot, replica, sums);
     }
-    /* The slot would lose its majority with one more voter down. Slots that cannot lose any voter
-     * anyway are not counted. */
+    /* A slot is at risk if a voter is down, and one more would cost it the majority. Slots with one or two voters
+     * can never lose any, and are not counted. */
     sums->at_risk += voters > 2 && alive <= voters / 2 + 1 && alive < voters;
 }
 
@@ -148,17 +157,20 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
                  "Follower replicas of slots led by this node, by replication state.");
     for (size_t i = 0; i < ARRAY_LEN(state_names); i++)
         buf_printf(out, "%sreplicas{state=\"%s\"} %llu\n", prefix, state_names[i], (unsigned long long)sums->states[i]);
+
     metrics_head(out, prefix, "replicas_compared", "gauge",
                  "Follower replicas of slots led by this node, by the result of their last comparison.");
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
+
     write_gauge(out, prefix, "replica_lag_count",
                 "Voting replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
                 "or are down with an unknown lag.",
                 sums->lagging);
 }
 
+/* Writes, for each node, whether it is up and which deletes it has not applied yet. */
 static void write_pending(struct request *req, const char *prefix, struct sums *sums)
 {
     struct buf *out = &req->out;
@@ -167,16 +179,19 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
     for (uint32_t i = 0; i < cluster->peers_count; i++)
         (void)pending_of(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
     uint64_t now_ms = node_time_ms(http_node(req->http));
+
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
     for (uint32_t i = 0; i < cluster->peers_count; i++)
         buf_printf(out, "%speer_up{peer=\"%llu\"} %d\n", prefix, (unsigned long long)cluster->peers[i].id,
                    cluster->peers[i].up || cluster->peers[i].self);
+
     metrics_head(out, prefix, "deletes_pending", "gauge",
                  "Deletes in slots led by this node that a replica has not confirmed as applied, at most 1000.");
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (!sums->pending[i].is_unknown)
             buf_printf(out, "%sdeletes_pending{replica=\"%llu\"} %llu\n", prefix,
                        (unsigned long long)sums->pending[i].node, (unsigned long long)sums->pending[i].count);
+
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
                  "Age of the oldest of these deletes; 0 if there is none.");
     for (uint32_t i = 0; i < sums->pending_count; i++) {
@@ -233,6 +248,9 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->deletes_left = HTTP_SCRAPE_MAX_DELETES;
     sums->may_wait = req->is_long;
+
+    /* Copy all slots, and add them up. If a value is not in memory, the caller retries on a disk-read thread. While
+     * the disk is slow, the value is left out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
     for (uint32_t i = 0; i < slots; i++) {
         memset(&all[i], 0, sizeof(all[i]));
@@ -257,6 +275,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
                            (unsigned long long)replica->node, (unsigned long long)replica->lag);
         }
     }
+
     write_sums(out, prefix, sums, slots);
     write_replicas(out, prefix, sums);
     write_pending(req, prefix, sums);

@@ -67,6 +67,7 @@ static bool take_answer(struct request *req, struct bytes *ret_answer)
     return true;
 }
 
+/* Replies with the job that another node has returned. */
 static void owner_showed(struct request *req)
 {
     struct why why = {.err = OK};
@@ -74,10 +75,12 @@ static void owner_showed(struct request *req)
     struct node_job job;
     if (!take_answer(req, &answer))
         return;
+
     if (node_job_answer_decode(answer, &req->arena, &job)) {
         show(req, req->call.job.node, &job);
         return;
     }
+
     why_set(&why, ERR_NOT_SUPPORTED, "node %u runs another version, and its answer cannot be read",
             (unsigned)req->call.job.node);
     reply_problem(req, ERR_NOT_SUPPORTED, &why);
@@ -108,6 +111,7 @@ void node_jobs_show(struct request *req, uint64_t owner)
     struct why why = {.err = OK};
     struct node *node = http_node(req->http);
     struct node_job job;
+
     if (is_elsewhere(req, owner))
         ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, owner_showed);
     else if (node_get_job(node, req->name, &req->arena, &job, &why) != OK)
@@ -119,6 +123,7 @@ void node_jobs_show(struct request *req, uint64_t owner)
 void node_jobs_cancel(struct request *req, uint64_t owner)
 {
     struct why why = {.err = OK};
+
     if (is_elsewhere(req, owner))
         ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, owner_showed);
     else if (node_cancel_job(http_node(req->http), req->name, &why) != OK)
@@ -127,6 +132,7 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
         node_jobs_show(req, owner);
 }
 
+/* Adds the jobs in the reports of all nodes to the list. */
 static void list_reported(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;
@@ -156,11 +162,13 @@ void check_run(struct request *req)
     uint64_t slot = 0;
     bool is_one_slot = false;
     char id[NODE_JOB_ID_BYTES];
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_number(body, "slot", 0, HTTP_MAX_INTEGER, &slot, &is_one_slot, &why);
     if (err == OK)
         err = node_start_check(node, is_one_slot ? (int64_t)slot : -1, id, &why);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -173,14 +181,17 @@ void compaction_run(struct request *req)
     const struct jvalue *body = NULL;
     struct bytes family = BYTES_NONE;
     char id[NODE_JOB_ID_BYTES];
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_name(body, "family", &family, &why);
     if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
         return;
+
     if (err == OK)
         err = node_start_compaction(http_node(req->http), family.len == 0 ? NULL : arena_string(&req->arena, family),
                                     id, &why);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -37,12 +37,13 @@ static const char *kind_of(const struct node_operation *operation)
     return "place_slots";
 }
 
-/* Returns a text about a node that is down and may hold up the operation, preferably the node that the operation is
- * about. NULL if all nodes are up. */
+/* Returns a text about a node that is down and may hold up the operation, or NULL if all nodes are up. If several
+ * are down, it prefers the node that the operation is about. */
 static const char *wait_of(struct request *req, const struct node_operation *operation)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
+
     const struct node_peer *down = NULL;
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
@@ -52,6 +53,7 @@ static const char *wait_of(struct request *req, const struct node_operation *ope
     }
     if (down == NULL)
         return NULL;
+
     bool is_refused = down->refusal[0] != '\0';
     char text[sizeof(down->refusal) + 128];
     snprintf(text, sizeof(text), "no connection to node %llu%s: %s%s", (unsigned long long)down->id,
@@ -79,6 +81,9 @@ static struct job_view view_of(struct request *req, const struct node_operation 
                                 {"replaces", operation->replaced != 0 ? jtree_u64(operation->replaced) : NULL})};
     if (operation->state != NODE_OPERATION_RUNNING)
         return view;
+
+    /* The progress of a running operation is the share of its slot moves that are complete. The estimate assumes
+     * that the others will be as fast. */
     uint64_t now_ms = node_time_ms(http_node(req->http));
     view.state = NODE_JOB_RUNNING;
     view.detail = wait_of(req, operation);
@@ -129,15 +134,18 @@ static const struct node_operation *operation_at(const struct node_placement *pl
     return at < placement->earlier_count ? &placement->earlier[placement->earlier_count - 1 - at] : NULL;
 }
 
+/* Replies with the operation whose revision is req->number. */
 static void show(struct request *req)
 {
     struct node_placement *placement = node_operations_take(req);
     const struct node_operation *operation;
     if (placement == NULL)
         return;
+
     for (uint32_t i = 0; (operation = operation_at(placement, i)) != NULL; i++)
         if (operation->revision == req->number)
             break;
+
     if (operation != NULL) {
         struct job_view view = view_of(req, operation);
         job_reply(req, &view);
@@ -166,6 +174,7 @@ void node_operations_cancel(struct request *req, uint64_t revision)
 {
     const struct node_member_change change = {
         .what = NODE_MEMBER_CANCEL, .id = node_self(http_node(req->http)), .revision = revision};
+
     request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
     req->call.command = node_member_encode(&change);
     req->number = revision;
@@ -180,10 +189,12 @@ static void add_to_list(struct request *req)
     const struct node_operation *operation;
     if (placement == NULL)
         list->unknown = req->call.why.text;
+
     for (uint32_t i = 0; placement != NULL && (operation = operation_at(placement, i)) != NULL; i++) {
         struct job_view view = view_of(req, operation);
         job_list_add(req, list, &view);
     }
+
     free(placement);
     job_list_continue(req, list);
 }

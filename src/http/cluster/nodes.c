@@ -49,15 +49,18 @@ static json_t *placement_json(const struct node_placement *placement, const char
         {"settled_slot_count", jtree_u64(placement->settled)}, {"nodes", nodes}, {"moves", moves});
 }
 
+/* Replies with the placement that req->call has returned. A 202 also points to the job, if that is still running. */
 static void answer(struct request *req, int status)
 {
     struct node_placement *placement = node_operations_take(req);
     if (placement == NULL)
         return;
+
     const struct node_operation *operation = &placement->operation;
     const char *job = operation->state == NODE_OPERATION_NONE ? NULL : node_operations_id(req, operation->revision);
     if (status == 202 && operation->state == NODE_OPERATION_RUNNING)
         jobs_set_location(req, job);
+
     reply_json_take(req, status, placement_json(placement, job));
     free(placement);
 }
@@ -67,6 +70,8 @@ static void planned(struct request *req)
     answer(req, 200);
 }
 
+/* Replies to a change of the members. First waits a moment until this node's member table has the change, so that
+ * the client's next request sees it. */
 static void changed(struct request *req)
 {
     struct node_cluster *cluster = req->state;
@@ -76,6 +81,7 @@ static void changed(struct request *req)
     answer(req, 202);
 }
 
+/* Sends a change of the members to the leader of slot 0. */
 static void request_change(struct request *req, const struct node_member_change *change)
 {
     request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
@@ -84,26 +90,31 @@ static void request_change(struct request *req, const struct node_member_change 
     request_wait_calls(req, &req->call, 1, change->dry_run ? planned : changed);
 }
 
+/* Parses the body of a request to add a node. */
 static enum err read_add(struct request *req, struct node_member_change *change, struct why *why)
 {
     const struct jvalue *body = NULL;
     uint64_t replaces = 0;
     enum err err = json_fields_parse(req, &body, why);
+
     if (err == OK)
         err = json_fields_text(body, "name", change->name, sizeof(change->name), why);
     if (err == OK && !name_is_valid(bytes_of_string(change->name)))
         err = why_set(why, ERR_BAD_PARAMETER, "'name' is needed: the 'node.name' of the new node, " NAME_RULE);
     if (err == OK)
         err = json_fields_number(body, "replaces", 1, UINT16_MAX, &replaces, NULL, why);
+
     if (err == OK)
         err = json_fields_text(body, "address", change->address, sizeof(change->address), why);
     if (err == OK && change->address[0] == '\0')
         err = why_set(why, ERR_BAD_PARAMETER,
                       "'address' is needed: the host:port at which the new node listens for other nodes");
+
     if (err == OK)
         err = json_fields_text(body, "zone", change->zone, sizeof(change->zone), why);
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
+
     change->replaces = (node_id)replaces;
     return err;
 }
@@ -119,22 +130,26 @@ void nodes_add_run(struct request *req)
         request_change(req, &change);
 }
 
+/* Parses and starts a change other than adding a node. req->number is the id of the node that it concerns. */
 static void change_one(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     uint64_t replica_count = 0;
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK && what == NODE_MEMBER_PLAN)
         err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, NULL, &why);
     change.replica_count = (uint8_t)replica_count;
+
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change.dry_run, &why);
     if (err == OK && query_has(&req->query, "dry_run"))
         err = query_bool(&req->query, "dry_run", &change.dry_run, &why);
     if (err == OK && (req->number == 0 || req->number > UINT16_MAX))
         err = why_set(&why, ERR_NOT_FOUND, "there is no node %llu", (unsigned long long)req->number);
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -161,6 +176,8 @@ void placement_run(struct request *req)
     node_operations_ask(req, planned);
 }
 
+/* This handler and the next concern no single node, but every change must have a valid node id. They use this
+ * node's. */
 void upgrade_finalize_run(struct request *req)
 {
     req->number = node_self(http_node(req->http));

@@ -15,10 +15,11 @@ struct collection {
 /* Returns why the peer is not asked, or NULL if it is. */
 static const char *obstacle_of(struct request *req, const struct node_cluster *cluster, const struct node_peer *peer)
 {
-    if (cluster->is_stalled) /* calls need the loop */
+    if (cluster->is_stalled) /* a call would have to wait for the node loop */
         return "not asked, because the node that replies is stalled";
     if (peer->up)
         return NULL;
+
     char text[sizeof(peer->refusal) + sizeof(peer->address) + 64];
     if (peer->refusal[0] != '\0')
         (void)snprintf(text, sizeof(text), "no connection to it: %s", peer->refusal);
@@ -27,6 +28,7 @@ static const char *obstacle_of(struct request *req, const struct node_cluster *c
     return arena_string(&req->arena, bytes_of_string(text));
 }
 
+/* Decodes one node's answer into ret->report, or sets ret->failure. */
 static void take_answer(struct request *req, struct node_call *call, struct reported *ret)
 {
     if (call->err == ERR_OUTCOME_UNKNOWN)
@@ -54,11 +56,14 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
     struct node *node = http_node(req->http);
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(node, cluster);
+
     struct collection *collection = req->state = arena_alloc(&req->arena, sizeof(*collection));
     struct reported *nodes = arena_zero(&req->arena, cluster->peers_count * sizeof(*nodes));
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
     uint32_t asked = 0;
     *collection = (struct collection){{cluster, nodes, cluster->peers_count, arg}, next};
+
+    /* Prepare a call for each node that can be reached. This node's own report needs none. */
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
         nodes[i].node = peer->id;
@@ -66,13 +71,16 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
             node_get_report(node, &req->arena, &nodes[i].report);
             continue;
         }
+
         nodes[i].failure = obstacle_of(req, cluster, peer);
         if (nodes[i].failure != NULL)
             continue;
+
         jobs_prepare_ask(req, &calls[asked], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
         /* Not the request's deadline, which earlier calls may have used up. */
         calls[asked++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
     }
+
     if (asked == 0)
         next(req, &collection->reports);
     else

@@ -9,12 +9,14 @@
 #include "text/jtree.h"
 #include "http/request/reply.h"
 
+/* The error of one slot. */
 struct fault {
     uint32_t slot;
     enum err err;
     struct why why;
 };
 
+/* The state of a request that compacts or collects. */
 struct slot_operation {
     enum node_call_kind kind;
     void (*write)(struct buf *out, uint32_t slot, const struct node_admin *admin);
@@ -63,11 +65,13 @@ static void finish(struct request *req)
 
 static void order_some(struct request *req);
 
+/* Writes the results of the last batch of slots, and then starts the next batch or replies. */
 static void some_done(struct request *req)
 {
     struct slot_operation *order = req->state;
     if (order->is_one_slot && reply_calls_error(req))
         return;
+
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
         if (call->err != OK) {
@@ -79,18 +83,21 @@ static void some_done(struct request *req)
         order->write(&req->out, call->slot, call->admin);
         free(call->admin);
     }
+
     if (order->at == order->end)
         finish(req);
     else
         order_some(req);
 }
 
+/* Starts the calls for the next batch of slots. */
 static void order_some(struct request *req)
 {
     struct slot_operation *order = req->state;
     uint32_t count = order->end - order->at;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
+
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
         request_prepare_call(req, &calls[i], order->kind, order->at + i);
@@ -101,6 +108,7 @@ static void order_some(struct request *req)
             calls[i].collect.force_floor = order->force_floor;
         }
     }
+
     order->at += count;
     request_wait_calls(req, calls, count, some_done);
 }
@@ -111,6 +119,7 @@ static void start(struct request *req, struct slot_operation *order)
     uint32_t slots = node_slot_count(http_node(req->http));
     order->end = order->is_one_slot ? order->at + 1 : slots;
     order->faults = arena_alloc(&req->arena, (order->end - order->at) * sizeof(*order->faults));
+
     req->state = order;
     buf_append_string(&req->out, "{\"items\":[");
     order_some(req);
@@ -123,6 +132,7 @@ void compact_log_run(struct request *req)
     struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
     order->kind = NODE_CALL_COMPACT;
     order->write = write_compacted;
+
     uint64_t slot = 0, slots = node_slot_count(http_node(req->http));
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
@@ -134,6 +144,7 @@ void compact_log_run(struct request *req)
     if (err == OK && order->through_index != 0 && !order->is_one_slot)
         err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
     order->at = (uint32_t)slot;
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -148,6 +159,7 @@ void collect_delete_log_run(struct request *req)
     struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
     order->kind = NODE_CALL_COLLECT;
     order->write = write_collected;
+
     uint64_t slot = 0;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
@@ -155,6 +167,7 @@ void collect_delete_log_run(struct request *req)
     if (err == OK)
         err = json_fields_number(body, "slot", 0, slots - 1, &slot, &order->is_one_slot, &why);
     order->at = (uint32_t)slot;
+
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -177,6 +190,7 @@ void full_sync_run(struct request *req)
     const struct jvalue *body = NULL;
     uint64_t to = 0;
     bool has_node = false;
+
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_number(body, "node", 1, UINT16_MAX, &to, &has_node, &why);
@@ -186,6 +200,7 @@ void full_sync_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     request_prepare_call(req, &req->call, NODE_CALL_FULL_SYNC, req->slot);
     req->call.full_sync.node = (node_id)to;
     request_wait_calls(req, &req->call, 1, full_sync_done);
@@ -195,6 +210,8 @@ void full_sync_run(struct request *req)
 void config_run(struct request *req)
 {
     json_t *values = json_array();
+
+    /* A reload replaces the values, and frees the old ones. */
     mutex_lock(&req->http->config_lock);
     for (uint32_t i = 0; i < req->http->options.config_count; i++) {
         const struct http_config_value *value = &req->http->options.config[i];
@@ -205,6 +222,7 @@ void config_run(struct request *req)
                                                    {"after_restart", later}));
     }
     mutex_unlock(&req->http->config_lock);
+
     if (json_array_size(values) == 0) {
         json_decref(values);
         struct why why;

@@ -38,8 +38,10 @@ static void stream_done(struct request *req)
     snapshot_writer_free(stream->writer);
 }
 
+/* Starts the linearizable read of the current slot. next is NULL once the reply is a stream. */
 static void ask(struct request *req, struct stream *stream, request_handler *next)
 {
+    /* Take the time before the read begins: the rows then reflect everything that was acknowledged before it. */
     stream->head.known_ms = node_time_ms(http_node(req->http));
     stream->stage = STAGE_OPEN;
     request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);
@@ -55,6 +57,7 @@ static enum err open_slot(struct request *req, struct stream *stream, struct why
     return node_open_snapshot(http_node(req->http), &stream->head, &stream->rows, why);
 }
 
+/* Writes the next rows of the open slot. After the last row, closes the slot and moves on to the next. */
 static enum err write_rows(struct request *req, struct stream *stream, struct why *why)
 {
     struct bytes rows;
@@ -64,6 +67,7 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
         snapshot_write_rows(stream->writer, rows, &req->out);
     if (err != OK || !is_last)
         return err;
+
     snapshot_write_end(stream->writer, msg_snapshot_info(stream->rows)->counts, &req->out);
     msg_snapshot_close(stream->rows);
     stream->rows = NULL;
@@ -72,17 +76,20 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
     return OK;
 }
 
+/* Advances the stream by one stage, or by one batch of rows. */
 static enum stream_next stream_more(struct request *req)
 {
     struct stream *stream = req->stream_state;
     struct why why = {.err = OK};
     enum err err = OK;
+
     if (stream->head.slot == stream->end_slot)
         return STREAM_ENDS;
     if (!access_has_role_everywhere(req, ROLE_READ)) /* a reload of the tokens has withdrawn the role */
         return STREAM_BREAKS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
+
     switch (stream->stage) {
     case STAGE_ASK:
         ask(req, stream, NULL);
@@ -100,6 +107,9 @@ static enum stream_next stream_more(struct request *req)
     case STAGE_FAILED:
         return STREAM_BREAKS;
     }
+
+    /* The status 200 is already sent, so the error goes into the backup itself, and the next call cuts the
+     * connection. */
     if (err != OK) {
         log_every(100, LOG_LEVEL_WARN, "http", "a snapshot failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
                   stream->head.slot, err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
@@ -116,16 +126,19 @@ static void begin_stream(struct request *req)
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
+
     enum err err = open_slot(req, stream, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
     stream->writer = snapshot_writer_new();
     req->on_end = stream_done;
     request_stream(req, MEDIA_RAW, stream_more, stream);
 }
 
+/* Checks that this node has a replica of every slot, which a backup of all slots needs. */
 static enum err check_holds_all(struct node *node, struct why *why)
 {
     struct node_slot *slot = alloc(sizeof(*slot));
@@ -133,6 +146,7 @@ static enum err check_holds_all(struct node *node, struct why *why)
     for (uint32_t i = 0; i < count; i++)
         held += node_get_slot_without_counts(node, i, slot) && slot->holds;
     free(slot);
+
     return held == count
                ? OK
                : why_set(why, ERR_CONFLICT,
@@ -149,7 +163,7 @@ void snapshot_run(struct request *req)
     bool has_slot = query_has(&req->query, "slot");
     uint64_t slot = 0;
     stream->head.is_differential = query_has(&req->query, "since_index");
-    /* A snapshot has messages and names, so the token needs the role read in addition to admin. */
+    /* A backup contains messages and names, so the token needs the role read in addition to admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, INT64_MAX, &stream->head.since, &why);
@@ -165,6 +179,7 @@ void snapshot_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
+
     stream->head.slot = (uint32_t)slot;
     stream->end_slot = has_slot ? stream->head.slot + 1 : node_slot_count(node);
     req->is_long = true;

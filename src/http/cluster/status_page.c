@@ -30,6 +30,7 @@ static void send_file(struct request *req, const struct ui_file *file)
     reply_header(req, "Content-Security-Policy", content_policy);
     reply_header(req, "Referrer-Policy", "no-referrer");
     reply_header(req, "Cache-Control", "no-cache");
+
     if (reply_is_unchanged(req))
         return;
     reply_static(req, file->media, file->content);
@@ -48,6 +49,7 @@ void ui_file_run(struct request *req)
             return;
         }
     }
+
     struct why why;
     why_set(&why, ERR_NOT_FOUND, "unknown file; the status page is at /ui/");
     reply_problem(req, ERR_NOT_FOUND, &why);
