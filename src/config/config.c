@@ -12,6 +12,7 @@
 
 enum { FILE_MAX_BYTES = 1024 * 1024 };
 
+/* Returns the value of LETHE_CONFIG, or NULL if it is not set. */
 static const char *config_file_of(char *const *environment)
 {
     static const char name[] = "LETHE_CONFIG=";
@@ -38,10 +39,13 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
                      enum config_action *ret_action, struct why *why)
 {
     config_table_set_defaults(ret_config);
+
+    /* The flags are parsed first, because they name the file. --help and --version need nothing else. */
     const char *file = NULL;
     enum err err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
     if (err != OK || *ret_action == CONFIG_HELP || *ret_action == CONFIG_VERSION)
         return err;
+
     if (file == NULL)
         file = config_file_of(environment);
     if (file != NULL && file[0] != '\0')
@@ -50,6 +54,7 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
         err = config_env_load(ret_config, environment, why);
     if (err == OK) /* parse the flags again, because they override the file and the environment */
         err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
+
     if (err == OK)
         err = config_rules_check(ret_config, why);
     if (err == OK)

@@ -11,8 +11,8 @@
 enum { NAME_MAX_BYTES = 128, SECRET_MAX_BYTES = 64 * 1024 };
 #define ENV_PREFIX "LETHE_"
 
-/* Variables that are not options: the path of the configuration file, the settings of lethectl, and that of
- * sys/process.h. */
+/* Variables that are not options: the path of the configuration file, the settings of lethectl, and the switch for
+ * core files (sys/process.h). */
 static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT",
                                           "LETHE_CORE_FILES"};
 
@@ -60,6 +60,7 @@ static enum err set_from_file(struct config *config, enum config_option option, 
         text.len--;
     if (err == OK && text.len > 0 && memchr(text.data, '\0', text.len) != NULL)
         err = why_set(why, ERR_BAD_CONFIG, "file '%s' contains a NUL character", path);
+
     if (err == OK)
         err = config_table_set(config, option, buf_string(&text), CONFIG_ENV, why);
     buf_done(&text);
@@ -70,12 +71,16 @@ struct seen {
     const char *names[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
 };
 
+/* Applies one LETHE_ variable, given as "NAME=VALUE". */
 static enum err load_one(struct config *config, const char *variable, struct seen *seen, struct why *why)
 {
     size_t len = strcspn(variable, "=");
     const char *value = variable[len] == '=' ? variable + len + 1 : "";
     if (is_other_name(variable, len))
         return OK;
+
+    /* Try the whole name first, because the name of an option can itself end in _FILE, as LETHE_AUTH_TOKENS_FILE
+     * does. */
     bool from_file = false;
     enum config_option option = find_option(variable, len);
     size_t suffix = strlen("_FILE");
@@ -88,9 +93,12 @@ static enum err load_one(struct config *config, const char *variable, struct see
                           variable);
         return OK;
     }
+
+    /* Both NAME and NAME_FILE can set an option, and neither has priority. */
     if (seen->names[option] != NULL)
         return why_set(why, ERR_BAD_CONFIG, "'%s' is set by two environment variables", config_table_rows[option].key);
     seen->names[option] = variable;
+
     enum err err = from_file ? set_from_file(config, option, value, why)
                              : config_table_set(config, option, value, CONFIG_ENV, why);
     if (err != OK)

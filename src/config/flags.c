@@ -12,6 +12,7 @@
 
 enum { OWN_FLAGS = 8 };
 
+/* The table of all flags, and the places where they store their values. */
 struct command_line {
     struct flag flags[OWN_FLAGS + CONFIG_OPTIONS_COUNT];
     struct option_flag {
@@ -32,17 +33,20 @@ static enum err set_option(const struct flag *flag, const char *text, struct why
     return err;
 }
 
+/* Applies the value of --set, which is KEY=VALUE. */
 static enum err set_pair(const struct flag *flag, const char *pair, struct why *why)
 {
     size_t len = strcspn(pair, "=");
     if (pair[len] != '=')
         return why_set(why, ERR_BAD_CONFIG, "--set needs KEY=VALUE, not '%.60s'", pair);
+
     char *key = alloc_string_len(pair, len);
     enum config_option option = config_table_find(key);
     enum err err = option == CONFIG_OPTIONS_COUNT
                        ? config_table_unknown(key, why)
                        : config_table_set(flag->target, option, pair + len + 1, CONFIG_FLAG, why);
     free(key);
+
     if (err != OK)
         why_wrap(why, "flag --set");
     return err;
@@ -56,10 +60,12 @@ static struct flag flag_of(struct option_flag *target, struct arena *texts)
     char *name = arena_string(texts, bytes_of_string(row->key));
     for (char *at = name; (at = strpbrk(at, "._")) != NULL;)
         *at = '-';
+
     struct buf help = BUF_INIT;
     buf_printf(&help, "%s (default: ", row->help);
     config_value_text(target->config, target->option, &help);
     buf_append_string(&help, ")");
+
     const struct flag ret = {.name = name,
                              .kind = row->type == CONFIG_IS_BOOL ? FLAG_SWITCH : FLAG_TEXT,
                              .target = target,
@@ -97,14 +103,18 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
 {
     struct command_line line;
     command_line_init(&line, config);
+
     struct why refusal = {0};
     enum err err = flags_parse(line.flags, ARRAY_LEN(line.flags), argc - 1, argv + 1, NULL, &refusal);
     arena_done(&line.texts);
     if (err != OK)
         return why_set(why, ERR_BAD_CONFIG, "%s", refusal.text);
+
+    /* If several actions were asked for, the last one in enum config_action wins. */
     *ret_action = CONFIG_VERSION;
     while (*ret_action != CONFIG_RUN && !line.actions[*ret_action])
         (*ret_action)--;
+
     *ret_file = line.file;
     return OK;
 }
@@ -115,6 +125,7 @@ void config_print_help(struct buf *out)
     struct command_line line;
     config_table_set_defaults(&config);
     command_line_init(&line, &config);
+
     buf_append_string(out, "usage: lethed [FLAG ...]\n"
                            "       lethed dump|token|restore --help\n"
                            "\n"
@@ -128,6 +139,7 @@ void config_print_help(struct buf *out)
                            "configuration,\n70 failed write, damaged data or hung stop: read the log before you "
                            "restart it\n");
     flags_wrap_help(out);
+
     arena_done(&line.texts);
     config_done(&config);
 }

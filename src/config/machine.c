@@ -23,14 +23,19 @@ void config_fit_machine(struct config *config, struct process_limits limits)
 {
     uint64_t memory = limits.memory_bytes;
     uint64_t threads = MIN(limits.processors / 2, memory / THREAD_MEMORY_BYTES);
+
     config->store_threads = (uint32_t)within(threads, 2, STORE_THREADS_MOST);
     config->buffer_bytes = within(memory / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
+
     if (config->memory_bytes == 0)
         config->memory_bytes = MAX(memory / 4, CONFIG_MEMORY_MIN_BYTES);
     else if (config->memory_bytes > memory / 4 * 3)
         config_table_warn(
             config, "'storage.memory_bytes' leaves too little of %llu MiB, so the system may kill the node: lower it",
             (unsigned long long)memory >> 20);
+
+    /* The defaults in the table of options are bounds: a large machine gets more threads, and a small one gets lower
+     * limits. */
     if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
         config->threads = within(threads, config->threads, HTTP_THREADS_MOST);
     if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)

@@ -26,6 +26,7 @@ static void print_indent(size_t depth, struct buf *out)
         buf_append_string(out, "  ");
 }
 
+/* Returns the number of sections that contain a key: 2 for "http.tls.key". */
 static size_t depth_of(const char *key)
 {
     size_t ret = 0;
@@ -34,6 +35,7 @@ static size_t depth_of(const char *key)
     return ret;
 }
 
+/* Returns the description of the section whose name is the first len bytes of key, or NULL. */
 static const char *section_help(const char *key, size_t len)
 {
     for (size_t i = 0; i < ARRAY_LEN(section_helps); i++)
@@ -50,6 +52,7 @@ static void open_sections(const char *previous, const char *key, bool annotated,
         size_t len = (size_t)(dot - key);
         if (strncmp(previous, key, len) == 0 && previous[len] == '.')
             continue;
+
         const char *help = annotated ? section_help(key, len) : NULL;
         if (annotated)
             buf_append_string(out, "\n");
@@ -57,6 +60,7 @@ static void open_sections(const char *previous, const char *key, bool annotated,
             print_indent(depth, out);
             buf_printf(out, "# %s\n", help);
         }
+
         print_indent(depth, out);
         buf_printf(out, "%.*s:\n", (int)(dot - at), at);
     }
@@ -76,13 +80,16 @@ void config_print(const struct config *config, struct buf *out)
     buf_append_string(out, "# Comments: source of the value, and what applies a change (reload is SIGHUP).\n");
     if (config->file != NULL)
         buf_printf(out, "# Configuration file: %s\n", config->file);
+
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const char *key = config_table_rows[i].key;
         open_sections(previous, key, false, out);
+
         size_t start = out->len;
         print_indent(depth_of(key), out);
         buf_printf(out, "%s: ", last_word(key));
         config_value_text(config, (enum config_option)i, out);
+
         size_t column = out->len - start;
         buf_printf(out, "%*s # %s, %s\n", column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0, "",
                    config_source_name(config->sources[i]), changes[config_table_rows[i].change]);
@@ -90,6 +97,7 @@ void config_print(const struct config *config, struct buf *out)
     }
 }
 
+/* Prints which values an option accepts, and when a new value takes effect. */
 static void print_values(const struct config_row *row, struct buf *out)
 {
     static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
@@ -123,20 +131,24 @@ void config_print_annotated(struct buf *out)
     struct config config = {0};
     config_table_set_defaults(&config);
     buf_append_string(out, annotated_head);
+
     const char *previous = "";
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const struct config_row *row = &config_table_rows[i];
         open_sections(previous, row->key, true, out);
+
         print_indent(depth_of(row->key), out);
         buf_printf(out, "# %s\n", row->help);
         print_indent(depth_of(row->key), out);
         buf_append_string(out, "# ");
         print_values(row, out);
+
         print_indent(depth_of(row->key), out);
         buf_printf(out, "#%s: ", last_word(row->key));
         config_value_text(&config, (enum config_option)i, out);
         buf_append_string(out, "\n");
         previous = row->key;
     }
+
     config_done(&config);
 }

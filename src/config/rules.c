@@ -17,10 +17,12 @@ static enum err split_address(const char *address, struct bytes *ret_host, struc
     size_t len = colon != NULL ? (size_t)(colon - address) : 0;
     struct bytes host = bytes_of(address, len);
     uint64_t port = 0;
+
     if (len >= 2 && address[0] == '[' && address[len - 1] == ']')
         host = bytes_of(address + 1, len - 2);
     else if (memchr(address, ':', len) != NULL)
         return why_set(why, ERR_BAD_CONFIG, "an IPv6 address must have brackets: '%s'", address);
+
     if (host.len == 0)
         return why_set(why, ERR_BAD_CONFIG, "'%s' is not host:port", address);
     if (!number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port))
@@ -82,6 +84,7 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
     return OK;
 }
 
+/* Sets *field to `host`, followed by the port of `address`. */
 static void set_address(const char **field, struct bytes host, const char *address)
 {
     struct buf text = BUF_INIT;
@@ -97,9 +100,12 @@ static void derive_addresses(struct config *config, const char *own)
     struct bytes host = bytes_of(own, (size_t)(strrchr(own, ':') - own));
     struct bytes any = bytes_of_string("[::]"); /* includes IPv4 */
     bool is_number = own[0] == '[' || strspn(own, "0123456789.") == host.len;
-    /* For a host name, listen on all interfaces, because Debian's /etc/hosts maps the machine's name to loopback. */
+    /* If the member's address has a host name, listen on all interfaces, because Debian's /etc/hosts maps the
+     * machine's name to loopback. */
     if (config->cluster_listen[0] == '\0')
         set_address(&config->cluster_listen, is_number || is_loopback(own) ? host : any, own);
+
+    /* No one can connect to "all interfaces", so advertise the host of the member's address instead. */
     bool is_any = strncmp(config->listen, "0.0.0.0:", 8) == 0 || strncmp(config->listen, "[::]:", 5) == 0;
     if (config->http_advertise[0] == '\0' && is_any)
         set_address(&config->http_advertise, host, config->listen);
@@ -110,7 +116,8 @@ static int by_name(const void *a, const void *b)
     return name_compare(((const struct config_member *)a)->name, ((const struct config_member *)b)->name);
 }
 
-/* Finds this node among the members, and sets 'node.name' if it is empty. */
+/* Finds this node among the members: by 'node.name' or, if that is empty, by the first label of the host name. A
+ * single member needs neither. Then sets 'node.name' and the addresses that are not configured. */
 static enum err find_self(struct config *config, struct why *why)
 {
     char host[256] = "";
@@ -118,6 +125,7 @@ static enum err find_self(struct config *config, struct why *why)
     if (gethostname(host, sizeof(host) - 1) != 0)
         host[0] = '\0';
     host[strcspn(host, ".")] = '\0';
+
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *member = &config->members[i];
         if (strcmp(member->name, is_set ? config->name : host) == 0 || (!is_set && config->members_count == 1)) {
@@ -126,6 +134,7 @@ static enum err find_self(struct config *config, struct why *why)
             return OK;
         }
     }
+
     if (is_set)
         return why_set(why, ERR_BAD_CONFIG, "'node.name' is '%s', but 'cluster.members' has no such member",
                        config->name);
@@ -133,6 +142,7 @@ static enum err find_self(struct config *config, struct why *why)
                    "'cluster.members' has no member with the name of this host, '%.63s': set 'node.name'", host);
 }
 
+/* Parses cluster.members into config->members, and finds this node among them. */
 static enum err parse_members(struct config *config, struct why *why)
 {
     size_t count = config->cluster_members.count;
@@ -140,6 +150,7 @@ static enum err parse_members(struct config *config, struct why *why)
         return why_set(why, ERR_BAD_CONFIG, "'node.name' must have " NAME_RULE ", not '%s'", config->name);
     if (count == 0)
         return OK;
+
     config->members = alloc_array(count, sizeof(*config->members));
     for (size_t i = 0; i < count; i++) {
         struct config_member *member = &config->members[i];
@@ -147,6 +158,7 @@ static enum err parse_members(struct config *config, struct why *why)
         if (err != OK)
             return err;
         config->members_count++;
+
         for (size_t j = 0; j < i; j++) {
             if (strcmp(config->members[j].name, member->name) == 0)
                 return why_set(why, ERR_BAD_CONFIG, "two members have the name '%s'", member->name);
@@ -154,6 +166,7 @@ static enum err parse_members(struct config *config, struct why *why)
                 return why_set(why, ERR_BAD_CONFIG, "two members have the address '%s'", member->address);
         }
     }
+
     qsort(config->members, count, sizeof(*config->members), by_name);
     return find_self(config, why);
 }
@@ -184,6 +197,7 @@ static bool is_among(const char *text, size_t len, const char *const *words, siz
     return false;
 }
 
+/* Checks that each item of log.modules has the form MODULE=LEVEL. */
 static enum err check_modules(const struct config_list *list, struct why *why)
 {
     for (size_t i = 0; i < list->count; i++) {
@@ -200,19 +214,22 @@ static enum err check_modules(const struct config_list *list, struct why *why)
     return OK;
 }
 
-/* True for an origin as browsers send it: scheme://host, and :port unless it is the default. */
+/* Returns whether text is an origin as browsers send it: scheme://host, and :port unless that is the default port. */
 static bool is_origin(const char *text)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     static const char in_scheme[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
     static const char in_host[] = "abcdefghijklmnopqrstuvwxyz0123456789-._";
+
     size_t scheme = strspn(text, in_scheme);
     if (strchr(letters, text[0]) == NULL || strncmp(text + scheme, "://", 3) != 0)
         return false;
+
     const char *host = text + scheme + 3;
     size_t len = host[0] == '[' ? strspn(host + 1, "0123456789abcdef:.") + 2 : strspn(host, in_host);
     if (len == 0 || (host[0] == '[' && (len == 2 || host[len - 1] != ']')))
         return false;
+
     const char *port = host + len;
     if (port[0] == '\0')
         return true;
@@ -247,12 +264,14 @@ static enum err check_prefix(const char *prefix, struct why *why)
         is_right = strchr(letters, *at) != NULL || (*at >= '0' && *at <= '9');
     if (is_right)
         return OK;
+
     return why_set(why, ERR_BAD_CONFIG,
                    "'metrics.prefix' must have only letters, digits, '_' and ':', and not start with a "
                    "digit, not '%s'",
                    prefix);
 }
 
+/* Warns if tokens may cross the network without TLS. */
 static void warn_of_plain_tokens(struct config *config)
 {
     bool is_far =
@@ -273,6 +292,8 @@ enum err config_rules_check(struct config *config, struct why *why)
         err = check_modules(&config->log_modules, why);
     if (err == OK)
         err = check_origins(&config->cors_origins, why);
+
+    /* An address that other machines can reach needs authentication. */
     if (err == OK)
         err = check_exposure(config, CONFIG_OPTION_listen, config->listen, config->tokens_file[0] != '\0',
                              "'auth.tokens_file'", why);
@@ -282,6 +303,7 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK && config->members_count > 0)
         err = check_exposure(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
                              config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
+
     if (err == OK && (config->tls_certificate[0] != '\0') != (config->tls_key[0] != '\0'))
         err = why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
     size_t tls_files = (config->cluster_tls_authority[0] != '\0') + (config->cluster_tls_certificate[0] != '\0') +
@@ -294,6 +316,7 @@ enum err config_rules_check(struct config *config, struct why *why)
         err = why_set(why, ERR_BAD_CONFIG,
                       "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
                       "'cluster.tls.key'");
+
     if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)
         err =
             why_set(why, ERR_BAD_CONFIG,

@@ -46,17 +46,21 @@ static size_t key_distance(const char *wrong, const char *key)
     const char *last = strrchr(key, '.');
     const char *wrong_last = strrchr(wrong, '.');
     wrong_last = wrong_last != NULL ? wrong_last + 1 : wrong;
+
     size_t whole = words_distance(bytes_of_string(wrong), bytes_of_string(key));
     if (last != NULL && strcmp(last + 1, wrong_last) == 0 && whole > 2)
         return 2;
     return whole;
 }
 
-/* The most similar key, or NULL if none is similar. */
+/* Returns the key that is most similar to a mistyped one, or NULL if none is similar. */
 static const char *nearest_key(const char *key)
 {
     if (strlen(key) > KEY_MAX_BYTES)
         return NULL;
+
+    /* A key is similar if it differs in at most a third of the characters, or in two. The first of equally similar
+     * keys wins. */
     const char *ret = NULL;
     size_t best = strlen(key) / 3 < 2 ? 2 : strlen(key) / 3;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -102,6 +106,7 @@ static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_
     size_t len = strspn(text, "0123456789");
     if (!number_parse(bytes_of(text, len), UINT64_MAX, &value))
         return false;
+
     for (const struct config_unit *unit = config_table_types[type].units; unit->name != NULL; unit++)
         if (strcmp(unit->name, text + len) == 0)
             return !__builtin_mul_overflow(value, unit->factor, ret_value);
@@ -132,6 +137,7 @@ static enum err set_number(struct config *config, enum config_option option, con
     if (!parse_scaled(row->type, text, &value))
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, config_table_types[row->type].form,
                        SHOWN_MAX_BYTES, text);
+
     if (value < row->min || value > row->max) {
         struct buf range = BUF_INIT;
         config_table_print_range(row, &range);
@@ -140,6 +146,7 @@ static enum err set_number(struct config *config, enum config_option option, con
         buf_done(&range);
         return ERR_BAD_CONFIG;
     }
+
     *(uint64_t *)field_of(config, option) = value;
     return OK;
 }
@@ -191,6 +198,7 @@ static enum err set_text(struct config *config, enum config_option option, const
     if (row->type == CONFIG_IS_CHOICE && !is_choice(row->unit, text))
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be one of %s, not '%.*s'", row->key, row->unit, SHOWN_MAX_BYTES,
                        text);
+
     enum err err = row->type == CONFIG_IS_TEXT ? check_text(row, text, why) : OK;
     if (err == OK)
         config_table_set_string(field_of(config, option), text);
@@ -203,6 +211,7 @@ static struct config_list split_list(const char *text)
     struct config_list ret = {NULL, 0};
     while (*text != '\0') {
         size_t len = strcspn(text, ",");
+
         size_t start = 0, end = len;
         while (start < end && text[start] == ' ')
             start++;
@@ -210,6 +219,7 @@ static struct config_list split_list(const char *text)
             end--;
         if (end > start)
             config_list_add(&ret, text + start, end - start);
+
         text += len + (text[len] == ',');
     }
     return ret;
@@ -221,6 +231,7 @@ enum err config_table_set_list_take(struct config *config, enum config_option op
     const struct config_row *row = &config_table_rows[option];
     enum err err = OK;
     assert(row->type == CONFIG_IS_LIST);
+
     if (items.count > row->max)
         err = why_set(why, ERR_BAD_CONFIG, "'%s' may have at most %llu items, not %zu", row->key,
                       (unsigned long long)row->max, items.count);
@@ -232,10 +243,12 @@ enum err config_table_set_list_take(struct config *config, enum config_option op
                           "characters",
                           i + 1, row->key);
     }
+
     if (err != OK) {
         config_list_done(&items);
         return err;
     }
+
     struct config_list *field = field_of(config, option);
     config_list_done(field);
     *field = items;
@@ -264,11 +277,13 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     case CONFIG_IS_LIST:
         return config_table_set_list_take(config, option, split_list(text), source, why);
     }
+
     if (err == OK)
         config->sources[option] = source;
     return err;
 }
 
+/* Returns whether the field of the option is a string that struct config owns. */
 static bool is_string(int option)
 {
     enum config_type type = config_table_rows[option].type;
@@ -281,6 +296,8 @@ void config_table_set_defaults(struct config *config)
     {
         CONFIG_TABLE(CONFIG_INIT, CONFIG_INIT, CONFIG_INIT)
     };
+
+    /* The defaults are literals. Copy them, so that every string of a config can be freed. */
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         if (is_string(i)) {
             const char **field = field_of(config, (enum config_option)i);
@@ -302,6 +319,7 @@ void config_table_done(struct config *config)
 
 /* ---- printing -------------------------------------------------------------------------------- */
 
+/* Prints text as a YAML string in double quotes. */
 static void print_quoted(const char *text, struct buf *out)
 {
     buf_append_string(out, "\"");
@@ -361,6 +379,7 @@ bool config_is_equal(const struct config *a, const struct config *b, enum config
     config_value_text(a, option, &texts[0]);
     config_value_text(b, option, &texts[1]);
     bool ret = bytes_is_equal(buf_bytes(&texts[0]), buf_bytes(&texts[1]));
+
     buf_done(&texts[0]);
     buf_done(&texts[1]);
     return ret;

@@ -15,6 +15,7 @@
 
 enum { PATH_MAX_BYTES = 200, DEPTH_MAX = 8 };
 
+/* The state of the parser while it reads one file. */
 struct loader {
     struct config *config; /* borrowed */
     const char *file;      /* borrowed; for messages */
@@ -22,7 +23,7 @@ struct loader {
     yaml_event_t event;
     bool has_event;
     bool is_given[CONFIG_OPTIONS_COUNT];
-    char path[PATH_MAX_BYTES];
+    char path[PATH_MAX_BYTES]; /* the keys above the current event, joined by dots */
     struct why *why;
 };
 
@@ -41,6 +42,7 @@ static enum err refuse(struct loader *loader, const char *sentence)
     return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
 }
 
+/* Reads the next event of libyaml into loader->event. Refuses aliases and anchors. */
 static enum err next_event(struct loader *loader)
 {
     if (loader->has_event)
@@ -52,6 +54,7 @@ static enum err next_event(struct loader *loader)
         return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file, mark->line + 1, mark->column + 1,
                        loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
     }
+
     if (loader->event.type == YAML_ALIAS_EVENT)
         return refuse(loader, "aliases are not supported");
     if ((loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.anchor != NULL) ||
@@ -82,12 +85,14 @@ static bool is_section(const char *path)
     return false;
 }
 
+/* Sets an option of type LIST from a sequence whose start event has just been read. */
 static enum err take_sequence(struct loader *loader, enum config_option option)
 {
     struct config_list items = {NULL, 0};
     if (config_table_rows[option].type != CONFIG_IS_LIST)
         return at_event(loader,
                         why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
+
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_SEQUENCE_END_EVENT) {
         char *text = NULL;
@@ -101,6 +106,7 @@ static enum err take_sequence(struct loader *loader, enum config_option option)
         if (err == OK)
             err = next_event(loader);
     }
+
     if (err != OK) {
         config_list_done(&items);
         return err;
@@ -113,11 +119,13 @@ static enum err take_value(struct loader *loader)
 {
     enum config_option option = config_table_find(loader->path);
     assert(option != CONFIG_OPTIONS_COUNT);
+
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
         return take_sequence(loader, option);
     if (loader->event.type != YAML_SCALAR_EVENT)
         return at_event(
             loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a section", loader->path));
+
     char *text = NULL;
     enum err err = scalar_text(loader, &text);
     if (err == OK)
@@ -135,6 +143,7 @@ static enum err take_pair(struct loader *loader, unsigned depth)
         return take_value(loader);
     if (loader->event.type == YAML_MAPPING_START_EVENT)
         return take_mapping(loader, depth + 1);
+
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (is_empty)
         return OK; /* a section whose options are all commented out */
@@ -146,15 +155,18 @@ static enum err push_key(struct loader *loader)
 {
     if (loader->event.type != YAML_SCALAR_EVENT)
         return refuse(loader, "a key must be a string");
+
     char *text = NULL;
     enum err err = scalar_text(loader, &text);
     if (err != OK)
         return err;
+
     size_t len = strlen(loader->path);
     int wanted = snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
     free(text);
     if (wanted < 0 || (size_t)wanted >= sizeof(loader->path) - len)
         return refuse(loader, "the key is too long");
+
     enum config_option option = config_table_find(loader->path);
     if (option == CONFIG_OPTIONS_COUNT && !is_section(loader->path))
         return at_event(loader, config_table_unknown(loader->path, loader->why));
@@ -170,6 +182,8 @@ static enum err take_mapping(struct loader *loader, unsigned depth)
 {
     if (depth > DEPTH_MAX)
         return refuse(loader, "too many levels");
+
+    /* push_key extends the path, so it is cut back to this length after each pair. */
     size_t path_len = strlen(loader->path);
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_MAPPING_END_EVENT) {
@@ -185,17 +199,20 @@ static enum err take_mapping(struct loader *loader, unsigned depth)
     return err;
 }
 
+/* Reads a document whose start event has just been read. It must be a mapping, or empty. */
 static enum err take_document(struct loader *loader)
 {
     enum err err = next_event(loader);
     if (err != OK)
         return err;
+
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (loader->event.type != YAML_MAPPING_START_EVENT && !is_empty)
         return refuse(loader, "the file must contain sections and options");
     return is_empty ? OK : take_mapping(loader, 0);
 }
 
+/* Reads the whole file, which may have at most one document. */
 static enum err take_stream(struct loader *loader)
 {
     unsigned documents = 0;
@@ -219,7 +236,9 @@ enum err config_yaml_load(struct config *config, const char *path, struct bytes 
     int status = yaml_parser_initialize(&loader.parser);
     assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);
+
     enum err err = take_stream(&loader);
+
     if (loader.has_event)
         yaml_event_delete(&loader.event);
     yaml_parser_delete(&loader.parser);
