@@ -32,17 +32,20 @@ struct dump {
 
 /* ---- writing ----------------------------------------------------------------------------------- */
 
+/* Writes dump->line to standard output, with its control characters escaped, and clears it. */
 static enum err write_line(struct dump *dump, struct why *why)
 {
     buf_append_string(&dump->line, "\n");
     struct buf safe = BUF_INIT;
     utf8_append_escaped(&safe, buf_bytes(&dump->line));
     bool is_written = fwrite(safe.data, 1, safe.len, stdout) == safe.len;
+
     buf_done(&safe);
     buf_clear(&dump->line);
     return is_written ? OK : why_set(why, ERR_IO, "cannot write to standard output");
 }
 
+/* The put_ functions append members to an open JSON object that already has one. */
 static void put_u64(struct buf *line, const char *key, uint64_t value)
 {
     buf_printf(line, ",\"%s\":%" PRIu64, key, value);
@@ -82,12 +85,14 @@ static void put_channel(struct buf *line, struct channel channel)
 }
 
 /* ---- rows: one function per kind, for a slot ----------------------------------------------------- */
+/* Each function prints one line for each row. A failed read ends its loop, and store_iter_done returns that error. */
 
 static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_slot_messages(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         const struct row_message *row = store_iter_message(iter);
         begin_row(line, "message", slot);
@@ -104,6 +109,7 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -114,6 +120,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
     struct store_iter *iter = store_iter_channels(dump->store, NULL, slot, -1, BYTES_NONE, first);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         const struct row_channel *row = store_iter_channel_row(iter);
         begin_row(line, "channel", slot);
@@ -131,6 +138,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -140,6 +148,7 @@ static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
     struct store_iter *iter = store_iter_slot_deleted(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         const struct row_deleted *row = store_iter_deleted_row(iter);
         begin_row(line, "deleted", slot);
@@ -151,6 +160,7 @@ static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -160,6 +170,7 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
     struct store_iter *iter = store_iter_delete_log(dump->store, NULL, slot, NULL, 0, UINT64_MAX);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         begin_row(line, "delete", slot);
@@ -176,6 +187,7 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -185,10 +197,12 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     struct store_iter *iter = store_iter_dedup(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         uint64_t generation = 0;
         struct hash128 id;
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
+
         begin_row(line, "dedup", slot);
         put_channel(line, store_iter_channel(iter));
         put_u64(line, "generation", generation);
@@ -200,6 +214,7 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -209,9 +224,11 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
     struct store_iter *iter = store_iter_user_channels(dump->store, NULL, slot, BYTES_NONE, (struct channel){0});
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         struct bytes from_uid = BYTES_NONE;
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
+
         begin_row(line, "user_channel", slot);
         put_channel(line, store_iter_channel(iter));
         jwrite_member_bytes(line, "from_uid", from_uid);
@@ -222,6 +239,7 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -232,6 +250,7 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
     struct store_iter *iter = store_iter_delete_jobs(dump->store, NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
+
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
         begin_row(line, "delete_job", slot);
@@ -245,6 +264,7 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
+
     enum err done = store_iter_done(iter);
     return err != OK ? err : done;
 }
@@ -263,6 +283,7 @@ static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 
 /* ---- slots ------------------------------------------------------------------------------------- */
 
+/* Prints the summary of a slot, after its rows if with_rows is set. Prints nothing for a slot that was never used. */
 static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, struct why *why)
 {
     struct msg_slot_state state;
@@ -273,17 +294,20 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
         err = store_log_bounds(dump->store, slot, &base_index, &base_term, &last_index);
     if (err != OK || (state.applied_index == 0 && last_index == 0))
         return err;
+
     if (with_rows)
         err = dump_rows(dump, slot, why);
     if (err == OK)
         err = msg_recompute(dump->msg, slot, &check, why);
     if (err != OK)
         return err;
+
     bool fits = hash128_is_equal(check.stored, check.recomputed) && check.is_consistent;
     dump->slots_used++;
     if (last_index > check.applied_index)
         dump->unapplied += last_index - check.applied_index;
     dump->is_inconsistent = dump->is_inconsistent || !fits;
+
     struct buf *line = &dump->line;
     buf_printf(line, "{\"slot\":%u", slot);
     put_u64(line, "applied_index", check.applied_index);
@@ -317,6 +341,7 @@ static enum err dump_identity(struct dump *dump, struct why *why)
     return write_line(dump, why);
 }
 
+/* Opens the store in dir, and prints all lines. The caller frees the members of dump, also after an error. */
 static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, struct why *why)
 {
     struct store_options options;
@@ -329,14 +354,17 @@ static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, str
     enum err err = store_open(&options, &dump->store, why);
     if (err != OK)
         return err;
+
     uint32_t slot_count = store_identity(dump->store)->slot_count;
     const struct msg_options msg_options = {.store = dump->store, .slot_count = slot_count};
     dump->msg = msg_new(&msg_options);
+
     err = dump_identity(dump, why);
     for (uint32_t slot = 0; slot < slot_count && err == OK; slot++)
         err = dump_slot(dump, slot, with_rows, why);
     if (err != OK)
         return err;
+
     buf_printf(&dump->line, "{\"slots\":%" PRIu64 ",\"fits\":%s}", dump->slots_used,
                dump->is_inconsistent ? "false" : "true");
     return write_line(dump, why);
@@ -351,16 +379,19 @@ int lethed_dump(int argc, char **argv)
     const struct subcommand command = {"usage: lethed dump --data-dir DIR [--rows]\n\n"
                                        "Prints the store of a stopped node as JSON lines.\n",
                                        flags, ARRAY_LEN(flags), NULL};
+
     int code = LETHED_OK;
     if (!subcommand_parse(&command, argc, argv, &code))
         return code;
     if (dir == NULL)
         return subcommand_refuse(argv[0], "--data-dir is required; see --help");
+
     struct dump dump = {.line = BUF_INIT};
     struct why why = {0};
     enum err err = dump_all(&dump, dir, with_rows, &why);
     if (err == OK && fflush(stdout) != 0)
         err = why_set(&why, ERR_IO, "cannot write to standard output");
+
     if (err != OK)
         fprintf(stderr, "lethed dump: %s\n", why.text[0] != '\0' ? why.text : err_sentence(err));
     else if (dump.unapplied > 0)
@@ -368,6 +399,7 @@ int lethed_dump(int argc, char **argv)
                 "lethed dump: %" PRIu64 " entries of the Raft log are not applied yet, and missing "
                 "here: start and stop the node first\n",
                 dump.unapplied);
+
     msg_free(dump.msg);
     store_close(dump.store);
     buf_done(&dump.line);

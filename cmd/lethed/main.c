@@ -40,6 +40,7 @@ static void limit_allocator(void)
     ssize_t decay_ms = 0;
     if (process_get_limits("").memory_bytes >= LITTLE_BYTES)
         return;
+
     bool is_set = mallctl == NULL ? mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES) == 1 && mallopt(M_ARENA_MAX, 4) == 1
                                   : mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
                                         mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
@@ -57,6 +58,7 @@ void __assert_fail(const char *condition, const char *file, unsigned line, const
 
 /* ---- printing ---------------------------------------------------------------------------------- */
 
+/* Carries out an action that only prints something, such as --help or --check-config. Returns the exit code. */
 static int answer(const struct config *config, enum config_action action)
 {
     struct buf text = BUF_INIT;
@@ -65,6 +67,7 @@ static int answer(const struct config *config, enum config_action action)
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_CONFIG;
     }
+
     if (action == CONFIG_HELP)
         config_print_help(&text);
     else if (action == CONFIG_VERSION)
@@ -75,6 +78,7 @@ static int answer(const struct config *config, enum config_action action)
         config_print(config, &text);
     else
         buf_append_string(&text, "the configuration is valid\n");
+
     for (size_t i = 0; i < config->warnings.count; i++)
         fprintf(stderr, "lethed: %s\n", config->warnings.items[i]);
     return lethed_print(&text);
@@ -91,6 +95,7 @@ static void start_again(char **argv)
     log_error("lethed", "cannot start again", "detail=%s", strerror(errno));
 }
 
+/* Ends the process, or restarts it, when the node cannot continue. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
     if (err == ERR_REPLACED)
@@ -100,6 +105,7 @@ static void on_fatal(enum err err, const char *text, void *arg)
                   LOG_QUOTED(text));
         start_again(arg);
     }
+
     log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     _exit(LETHED_FATAL);
 }
@@ -112,6 +118,7 @@ static void notify_manager(const char *text)
         log_warn("lethed", "cannot notify the service manager", "detail=%s", LOG_QUOTED(why.text));
 }
 
+/* Runs the main thread until a signal asks it to stop: handles reloads, and does the periodic checks. */
 static void wait_for_stop(struct signal_source *signals, struct running *running)
 {
     bool is_announced = false;
@@ -127,12 +134,14 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
         enum signal_event event = signal_wait(signals, is_announced ? REPEATS_MS : ASKING_MS);
         if (event == SIGNAL_STOP)
             return;
+
         log_report_repeats(false);
         restart_check_if_asked(running);
         if (event != SIGNAL_RELOAD) {
             reload_changed_files(running);
             continue;
         }
+
         notify_manager(NOTIFY_RELOADING);
         reload(running);
         notify_manager(NOTIFY_READY);
@@ -157,6 +166,7 @@ static void stop_limit_run(void *arg)
     mutex_lock(&limit->lock);
     for (; !limit->has_stopped && limit->seconds > 0; limit->seconds--)
         cond_wait_for(&limit->stopped, &limit->lock, 1000);
+
     if (!limit->has_stopped) {
         log_error("lethed", "the stop takes too long, exiting", "detail=%s",
                   LOG_QUOTED("a thread has not ended: the data disk may hang, or be slow"));
@@ -165,6 +175,7 @@ static void stop_limit_run(void *arg)
     mutex_unlock(&limit->lock);
 }
 
+/* Stops the HTTP server and the node. Also works after a start that has failed. */
 static void stop(struct running *running)
 {
     uint32_t timeout_ms = (uint32_t)running->config->node_stop_timeout_ms;
@@ -173,9 +184,12 @@ static void stop(struct running *running)
     cond_init(&limit.stopped);
     if (thread_start(&limit.thread, "lethe-stop", stop_limit_run, &limit) != OK)
         log_warn("lethed", "cannot limit the time of the stop");
+
+    /* The HTTP server stops first, because its open requests still need the node. */
     http_stop(running->http, REPLIES_TIMEOUT_MS);
     config_view_free(running->config_view);
     node_stop(running->node, timeout_ms);
+
     mutex_lock(&limit.lock);
     limit.has_stopped = true;
     mutex_unlock(&limit.lock);
@@ -185,6 +199,8 @@ static void stop(struct running *running)
     mutex_done(&limit.lock);
 }
 
+/* Starts the node. If the data directory belongs to another cluster, and this node has no members, adopts that
+ * cluster's name and slot count, and tries again. */
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);
@@ -200,6 +216,7 @@ static enum err start_node(struct running *running, struct node_member *members,
     return node_start(&options, &running->node, why);
 }
 
+/* Runs the daemon until it is stopped. Returns the exit code. */
 static int run(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
@@ -216,6 +233,8 @@ static int run(int argc, char **argv, struct config *config)
     if (process_allows_core_files())
         log_warn("lethed", "LETHE_CORE_FILES is set: a core file would keep messages that no purge reaches");
 
+    /* The order matters. The files are stamped before they are read, so that no change is missed. Signals are
+     * blocked before any thread starts, because threads inherit that. */
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
     if (err == OK && log_start_writer() != OK)
@@ -230,6 +249,7 @@ static int run(int argc, char **argv, struct config *config)
         http_options.config_count = CONFIG_OPTIONS_COUNT;
         err = http_start(&http_options, running.node, &running.http, &why);
     }
+
     if (err == OK) {
         wait_for_stop(&signals, &running);
         log_info("lethed", "stopping");
@@ -244,6 +264,7 @@ static int run(int argc, char **argv, struct config *config)
     if (err == OK)
         log_info("lethed", "stopped");
     log_stop_writer();
+
     if (err == OK)
         return LETHED_OK;
     return err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
@@ -255,20 +276,24 @@ int main(int argc, char **argv)
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
     int code = LETHED_BAD_CONFIG;
+
     if (process_forbid_core_files(&why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_CONFIG;
     }
+
     (void)crash_install("lethed", LETHE_VERSION); /* a sanitizer keeps its own reports */
     (void)umask(077); /* the data files contain message payloads, so only this user may read them */
     failpoint_start();
     limit_allocator();
+
     if (argc > 1 && strcmp(argv[1], "dump") == 0)
         return lethed_dump(argc - 1, argv + 1);
     if (argc > 1 && strcmp(argv[1], "restore") == 0)
         return lethed_restore(argc - 1, argv + 1);
     if (argc > 1 && strcmp(argv[1], "token") == 0)
         return lethed_token(argc - 1, argv + 1);
+
     if (config_load(argc, argv, environ, &config, &action, &why) != OK)
         fprintf(stderr, "lethed: %s\n", why.text);
     else

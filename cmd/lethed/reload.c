@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements reload.h. A reload validates the configuration, tokens and certificates before it applies any of them.
- * Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops. */
+/* Implements reload.h. A reload validates the configuration, tokens and TLS certificates before it applies any of
+ * them. Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops. */
 #include "reload.h"
 
 #include "base/alloc.h"
@@ -25,6 +25,7 @@ struct config_view *config_view_new(const struct config *config, const struct co
 {
     struct config_view *config_view = alloc_zero(sizeof(*config_view));
     arena_init(&config_view->texts);
+
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
         bool is_other = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
@@ -46,6 +47,8 @@ void config_view_free(struct config_view *config_view)
 
 /* ---- logging ------------------------------------------------------------------------------------- */
 
+/* Logs the result of a reload. `before` has the old values of the reloadable options, and `after` the values in use.
+ * `configured` has the values that a restart would give to the other options. */
 static void log_changes(const struct config *before, const struct config *after, const struct config *configured)
 {
     unsigned changed = 0, waiting = 0;
@@ -63,12 +66,13 @@ static void log_changes(const struct config *before, const struct config *after,
         }
         buf_done(&value);
     }
+
     for (size_t i = 0; i < configured->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(configured->warnings.items[i]));
     log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, waiting);
 }
 
-/* ---- tokens and certificates ---------------------------------------------------------------------- */
+/* ---- tokens and TLS certificates ------------------------------------------------------------------ */
 
 /* Mixes a file's inode, size and change time into stamp. stat follows symbolic links, so the stamp also changes if a
  * link on the path to the file is replaced. */
@@ -89,6 +93,7 @@ static uint64_t stamp_of(const struct config *config, enum file_set set)
         [FILES_HTTP_TLS] = {config->tls_certificate, config->tls_key},
         [FILES_CLUSTER_TLS] = {config->cluster_tls_authority, config->cluster_tls_certificate, config->cluster_tls_key,
                                config->cluster_tls_revoked}};
+
     uint64_t stamp = 0;
     for (const char *const *path = paths[set]; *path != NULL; path++)
         stamp = add_stamp(stamp, *path);
@@ -104,6 +109,8 @@ static enum err load_set(struct running *running, enum file_set set, struct why 
     return node_reload(running->node, why);
 }
 
+/* Loads a set of files, and records its stamp. The stamp is taken first, so that the next poll notices a change that
+ * happens during the load. */
 static enum err take_set(struct running *running, enum file_set set, struct why *why)
 {
     uint64_t stamp = stamp_of(running->config, set);
@@ -129,11 +136,15 @@ static enum err follow_set(struct running *running, enum file_set set, struct wh
     uint64_t stamp = stamp_of(running->config, set);
     watch->changes = stamp == watch->seen ? 0 : watch->changes + 1;
     watch->seen = stamp;
+
     if (stamp == watch->in_use)
         return OK;
     /* Load the files only if they are unchanged since the last poll: a half-written token file may look valid. */
     if (watch->changes == 0)
         return take_set(running, set, why);
+
+    /* The files are still changing. That is an error only if the previous ones were invalid, or if it takes too
+     * long. */
     bool has_failed = watch->reported != watch->in_use;
     return has_failed || watch->changes > CHANGES_MAX ? why_set(why, ERR_BUSY, "the files are still changing") : OK;
 }
@@ -147,14 +158,18 @@ void reload_changed_files(struct running *running)
         struct why why = {0};
         if (follow_set(running, set, &why) == OK)
             continue;
+
         buf_printf(&detail, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
                    detail.len > 0 ? "; " : "", options[set], why.text);
+
+        /* Log each version of the files once, and only when it has stopped changing. */
         if (watch->changes > 0 || watch->seen == watch->reported)
             continue;
         watch->reported = watch->seen;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
                   options[set], LOG_QUOTED(why.text));
     }
+
     node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
     buf_done(&detail);
 }
@@ -173,6 +188,7 @@ static enum err take_files(struct running *running, struct why *why)
     return err != OK ? err : take_set(running, FILES_HTTP_TLS, why);
 }
 
+/* Applies running->config to the node and the HTTP server: first the files, then the options. */
 static enum err take(struct running *running, struct why *why)
 {
     struct http_options http = setup_http(running->config);
@@ -180,10 +196,12 @@ static enum err take(struct running *running, struct why *why)
     enum err err = take_files(running, why);
     if (err != OK)
         return err;
+
     http_tune(running->http, &http);
     return node_tune(running->node, &node, why);
 }
 
+/* Updates what GET /v1/admin/config shows. The HTTP server borrows the old view until it has the new one. */
 static void show(struct running *running, const struct config *configured)
 {
     struct config_view *before = running->config_view;
@@ -205,11 +223,13 @@ void reload(struct running *running)
         if (err != OK)
             config_exchange_reloadable(running->config, &fresh);
     }
+
     if (err != OK) {
         log_error("lethed", "cannot reload the configuration, nothing changed", "detail=%s", LOG_QUOTED(why.text));
         config_done(&fresh);
         return;
     }
+
     setup_log(running->config);
     log_changes(&fresh, running->config, &fresh);
     show(running, &fresh);

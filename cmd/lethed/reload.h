@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reloads the configuration on SIGHUP, and tokens and certificates when their files change. Thread: main. */
+/* Reloads the configuration on SIGHUP, and tokens and TLS certificates when their files change. Thread: main. */
 #ifndef CMD_LETHED_RELOAD_H
 #define CMD_LETHED_RELOAD_H
 
@@ -26,6 +26,7 @@ struct file_watch {
     unsigned changes; /* consecutive polls that have found a new stamp */
 };
 
+/* The parts of a running daemon. argc and argv are kept, because a reload parses the flags again. */
 struct running {
     int argc;
     char **argv;
@@ -45,11 +46,11 @@ void config_view_free(struct config_view *config_view);
  * file that it names is invalid, nothing changes, and the error is logged. */
 void reload(struct running *running);
 
-/* Records the stamps of the token and certificate files. Call it before the node first reads them. */
+/* Records the stamps of the files with tokens and TLS certificates. Call it before the node first reads them. */
 void reload_watch_files(struct running *running);
-/* Polls the token and certificate files; call it every second. Loads each set of files that has changed and has then
- * stayed the same since the previous call. If a set is invalid, the old one stays in use, the error is logged once,
- * and an alarm is raised until a later call succeeds. The configuration file is not read. */
+/* Polls the files with tokens and TLS certificates; call it every second. Loads each set of files that has changed
+ * and has then stayed the same since the previous call. If a set is invalid, the old one stays in use, the error is
+ * logged once, and an alarm is raised until a later call succeeds. The configuration file is not read. */
 void reload_changed_files(struct running *running);
 
 #endif

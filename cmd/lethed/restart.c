@@ -23,7 +23,8 @@ static bool is_same_directory(const char *a, const char *b)
     return stat(a, &of_a) == 0 && stat(b, &of_b) == 0 && of_a.st_dev == of_b.st_dev && of_a.st_ino == of_b.st_ino;
 }
 
-/* The data directory records the cluster and the node that it belongs to, and a start refuses any other. */
+/* Checks that a start with the configuration `next` would accept the data directory in use. The directory records
+ * the cluster and the node that it belongs to, and a start refuses any other. */
 static enum err check_identity(const struct config *now, const struct config *next, struct why *why)
 {
     static const enum config_option recorded[] = {CONFIG_OPTION_cluster_id, CONFIG_OPTION_slot_count,
@@ -66,8 +67,8 @@ static unsigned long port_of(const char *address)
     return colon == NULL ? 0 : strtoul(colon + 1, NULL, 10);
 }
 
-/* Listens on the address for a moment. A port of this process becomes free when it stops. For such a port, only the
- * host is tried, with any free port. */
+/* Checks that a new address can be used, by listening on it for a moment. A port that this process holds now will be
+ * free after it stops. For such a port, only the host is tried, with any free port. */
 static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
 {
     char address[LISTEN_ADDRESS_SIZE], bound[LISTEN_ADDRESS_SIZE];
@@ -87,8 +88,8 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
-/* Two hosts can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. So a changed address must have a port of
- * its own. */
+/* Checks that no other address has the port of wanted[at]. The hosts are not compared, because two can be the same
+ * without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_own(const struct listen_option *wanted, size_t at, struct why *why)
 {
     unsigned long port = port_of(wanted[at].address);
@@ -98,6 +99,7 @@ static enum err check_port_is_own(const struct listen_option *wanted, size_t at,
     return OK;
 }
 
+/* Checks that the node could listen on each address that differs between `now` and `next`. */
 static enum err check_addresses(const struct config *now, const struct config *next, struct why *why)
 {
     struct listen_option in_use[LISTEN_OPTIONS], wanted[LISTEN_OPTIONS];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out whether a running node could start again with its present files, for /readyz?maintenance=1. A running node
- * keeps its old configuration, tokens and certificates, so a fault in the files would otherwise show only after it has
- * stopped. Thread: main. */
+/* Finds out whether a running node could start again with its present files, for /readyz?maintenance=1. A running
+ * node keeps its old configuration, tokens and TLS certificates, so a fault in the files would otherwise show only
+ * after it has stopped. Thread: main. */
 #ifndef CMD_LETHED_RESTART_H
 #define CMD_LETHED_RESTART_H
 

@@ -40,6 +40,7 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
         return why_set(why, ERR_BAD_PARAMETER, "--from can be given at most %d times", RESTORE_SOURCES_MAX);
     if (is_input && arguments->reads_input)
         return why_set(why, ERR_BAD_PARAMETER, "only one source can be standard input: use a FIFO for the other");
+
     arguments->reads_input |= is_input;
     arguments->paths[arguments->paths_count++] = text;
     return OK;
@@ -86,10 +87,12 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
         "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what "
         "exists, and any source may supply a message. The result is complete up to a time, or its losses are listed.\n",
         flags, ARRAY_LEN(flags), &words};
+
     struct why why = {0};
     *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .shown_ms = clock_mono_ms()};
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
+
     enum err err = to->paths_count > 0 && to->data_dir != NULL && to->data_dir[0] != '\0'
                        ? OK
                        : why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
@@ -118,6 +121,7 @@ static void catch_signals(void)
     (void)signal(SIGPIPE, SIG_IGN);
 }
 
+/* Shows the progress every PROGRESS_MS. Returns false, which stops the restore, after a signal. */
 static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg)
 {
     static const char *const verbs[] = {
@@ -165,6 +169,7 @@ static void print_slots(const char *text, const struct ranges *slots)
     printf(".\n");
 }
 
+/* Prints up to which time the sources reach, and what happens to expired messages when the node starts. */
 static void print_plan(const struct restore_plan *plan, struct bytes hold)
 {
     printf("Messages and deletes are known up to %s. Later messages may be lost, and later deletes may be undone.\n"
@@ -183,6 +188,7 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
 {
     char line[16] = "";
     FILE *terminal = isatty(STDIN_FILENO) == 1 ? stdin : NULL;
+
     (void)fflush(stdout);
     if (arguments->is_yes)
         return OK;
@@ -190,10 +196,12 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
         terminal = fopen("/dev/tty", "re");
     if (terminal == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "there is no terminal to ask on: use --yes to restore");
+
     fprintf(stderr, "Restore into '%s'? [y/N] ", arguments->data_dir);
     bool has_line = fgets(line, sizeof(line), terminal) != NULL;
     if (arguments->reads_input)
         (void)fclose(terminal);
+
     bool is_yes = has_line && (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0);
     return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
@@ -240,10 +248,12 @@ static void print_report(const struct arguments *arguments, const struct restore
                time_text(report->known_ms).text);
     else
         printf("The restore is complete up to %s.\n", time_text(report->known_ms).text);
+
     if (report->spread.jobs_cancelled > 0)
         printf("%u jobs had not reached all slots of the sources, and are now cancelled: see 'lethectl job list', and "
                "repeat them.\n",
                report->spread.jobs_cancelled);
+
     printf("The new cluster has the identity %s. Each channel skips at least %" PRIu64 " seqs.\n"
            "If the old cluster still serves, do not start this directory as one of its nodes. A node that has lost\n"
            "its data needs no restore: start it empty, and it gets its data from the others.\n"
@@ -253,6 +263,7 @@ static void print_report(const struct arguments *arguments, const struct restore
            cluster_identity_text(&target->cluster).text, report->spread.seq_base);
 }
 
+/* Shows the plan, asks for confirmation, and writes the new data directory. */
 static enum err run(const struct arguments *arguments, struct restore *restore, struct why *why)
 {
     const struct restore_plan *plan = restore_plan(restore);
@@ -262,14 +273,18 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
         return why_set(why, ERR_UNREADY,
                        "slots are missing: add a full backup or the directory of another node, or use "
                        "--accept-missing-slots");
+
     print_plan(plan, arguments->hold);
     enum err err = confirm(arguments, why);
     if (err != OK)
         return err;
+
+    /* The restored node begins a new cluster, so its data directory and the cluster get new random ids. */
     struct restore_report report = {0};
     struct restore_target target = {
         arguments->node_id, random_u64(), {.began_ms = clock_wall_ms()}, arguments->seq_margin};
     random_fill(target.cluster.id, sizeof(target.cluster.id));
+
     catch_signals();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
     if (err == OK)
@@ -285,7 +300,7 @@ static enum err open_sources(const struct arguments *arguments, struct restore_s
     for (uint32_t i = 0; err == OK && i < arguments->paths_count; i++)
         err = restore_add_sources(sources, arguments->paths[i], why);
 
-    for (uint32_t i = sources->count; err == OK && i-- > 0;) /* a folder's files were added the last name first */
+    for (uint32_t i = sources->count; err == OK && i-- > 0;) /* a folder's files were added in reverse order */
         if (sources->items[i].found_path != NULL)
             printf("Using '%s'.\n", sources->items[i].name);
     (void)fflush(stdout);
@@ -313,6 +328,8 @@ int lethed_restore(int argc, char **argv)
                                       .on_warning = on_warning,
                                       .on_report = on_report,
                                       .arg = &arguments};
+
+    /* Check the target first, so that a wrong directory is reported before the sources are read. */
     enum err err = restore_check_dir(arguments.data_dir, &why);
     if (err == OK)
         err = open_sources(&arguments, &sources, &why);
@@ -321,9 +338,11 @@ int lethed_restore(int argc, char **argv)
         err = restore_begin(&options, &restore, &why);
     if (err == OK)
         err = run(&arguments, restore, &why);
+
     restore_free(restore);
     restore_sources_done(&sources);
     undo_ids_done(&arguments.undo);
+
     if (err == OK)
         return LETHED_OK;
     (void)fflush(stdout);

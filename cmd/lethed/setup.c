@@ -23,6 +23,7 @@ void setup_log(const struct config *config)
     is_known = log_format_parse(config->log_format, &format) && is_known;
     assert(is_known); /* config_load has validated the values */
     log_set(level, format);
+
     log_reset_modules();
     for (size_t i = 0; i < config->log_modules.count; i++) {
         char module[32] = "";
@@ -92,6 +93,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
     options.members_count = (uint32_t)config->members_count;
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
     snprintf(options.http_address, sizeof(options.http_address), "%s", http_address_of(config));
+
     if (options.disk_hard_free_bytes > options.disk_soft_free_bytes / 2)
         options.disk_hard_free_bytes = options.disk_soft_free_bytes / 2;
     return options;

@@ -7,21 +7,22 @@
 #include "http/http.h"
 #include "node/node.h"
 
+/* Applies the level, the format and the levels of single modules to the logger. */
 void setup_log(const struct config *config);
 /* Fills members, an array of NODE_MEMBERS_MAX elements, from cluster.members. */
 void setup_members(const struct config *config, struct node_member *members);
-/* For a node without 'cluster.members', such as a spare one that reads a backup: takes 'cluster.name' and
- * 'cluster.slot_count' from the data directory, unless they are configured. Returns false if the node has members, or
- * the directory cannot be read. */
+/* Takes 'cluster.name' and 'cluster.slot_count' from the data directory, unless they are configured. This is for a
+ * node without 'cluster.members', such as a spare node that is started on a restored backup. Returns false if the
+ * node has members, or the directory cannot be read. */
 bool setup_take_cluster(struct config *config);
 /* The returned options borrow the strings of config, and the array members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 struct http_options setup_http(const struct config *config);
 
-/* A node starts with an expired certificate, but its peers or its clients then refuse it. */
+/* A node starts with an expired TLS certificate, but its peers or its clients then refuse it. */
 enum setup_expired { SETUP_ALLOW_EXPIRED, SETUP_REFUSE_EXPIRED };
 
-/* Checks the tokens file and the certificates.
+/* Checks the tokens file and the TLS certificates.
  * Errors: as tokens_load, tls_open and net_tls_open; why names the option and the file */
 MUST_USE enum err setup_check_files(const struct config *config, enum setup_expired expired, struct why *why);
 

@@ -28,6 +28,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
     struct flag *flags = alloc_array(count, sizeof(*flags));
     memcpy(flags, command->flags, command->flags_count * sizeof(*flags));
     flags[count - 1] = (struct flag)FLAG("help", 'h', SWITCH, &is_help, NULL, "show this help");
+
     enum err err = flags_parse(flags, count, argc - 1, argv + 1, command->words, &why);
     if (err != OK) {
         *ret_code = subcommand_refuse(argv[0], why.text);
@@ -38,6 +39,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
         flags_wrap_help(&help);
         *ret_code = lethed_print(&help);
     }
+
     free(flags);
     return err == OK && !is_help;
 }

@@ -39,19 +39,21 @@ static bool parse(int argc, char **argv, struct token_options *options, int *ret
     return subcommand_parse(&command, argc, argv, ret_code);
 }
 
+/* Reads a token from standard input, without trailing line breaks. */
 static enum err read_token(char *ret_token, size_t size, struct why *why)
 {
     size_t len = fread(ret_token, 1, size - 1, stdin);
     if (ferror(stdin))
         return why_set(why, ERR_IO, "cannot read standard input");
+
     while (len > 0 && (ret_token[len - 1] == '\n' || ret_token[len - 1] == '\r'))
         len--;
     ret_token[len] = '\0';
     return OK;
 }
 
-/* Says so if the name has older secrets in the text of a valid file. Its owner may think that they are replaced, or may have
- * used the name of another application. */
+/* Warns if the name already has an older secret. text is the content of the tokens file, which must be valid. The
+ * user may think that the new secret replaces the old one, or may have used the name of another application. */
 static void warn_of_old_secrets(const char *path, struct bytes text, const char *name)
 {
     struct buf kept = BUF_INIT;
@@ -69,17 +71,20 @@ static enum err add_line(const char *path, const char *name, struct bytes line, 
     if (err == OK && text.len > 0 && text.data[text.len - 1] != '\n')
         buf_append_string(&text, "\n");
     buf_append(&text, line.data, line.len);
+
     if (err == OK)
         err = tokens_parse(path, buf_bytes(&text), &tokens, why);
     if (err == OK)
         err = file_write_atomic(path, buf_bytes(&text), 0600, why);
     if (err == OK)
         warn_of_old_secrets(path, buf_bytes(&text), name);
+
     tokens_free(tokens);
     buf_done(&text);
     return err;
 }
 
+/* Creates a token, or reads one, and stores or prints its line. */
 static enum err create(const struct token_options *options, struct why *why)
 {
     struct buf line = BUF_INIT;
@@ -99,6 +104,7 @@ static enum err create(const struct token_options *options, struct why *why)
         err = why_set(why, ERR_IO, "cannot write to standard output");
     buf_done(&line);
 
+    /* Without --file, standard output has the line, so the token goes to standard error. */
     if (err == OK && !options->from_stdin)
         fprintf(options->file != NULL ? stdout : stderr, "%s\n", token);
     if (err == OK && fflush(stdout) != 0)
@@ -131,6 +137,7 @@ int lethed_token(int argc, char **argv)
     int code = LETHED_OK;
     if (!parse(argc, argv, &options, &code))
         return code;
+
     if (options.revokes_old && (options.name == NULL || options.file == NULL))
         return subcommand_refuse(argv[0], "--revoke-old needs --name and --file; see --help");
     if (options.revokes_old && (options.roles != NULL || options.from_stdin))

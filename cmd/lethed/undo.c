@@ -14,7 +14,7 @@
 
 /* ---- the ids --------------------------------------------------------------------------------------- */
 
-/* Whether the text is one word of printable ASCII, as the id of each job is. */
+/* Returns whether the text could be the id of a job: one word of printable ASCII without commas. */
 static bool may_be_job_id(struct bytes id)
 {
     for (size_t i = 0; i < id.len; i++)
@@ -40,7 +40,8 @@ enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
     return OK;
 }
 
-/* Adds the id of a delete record. The restore would refuse an erasure or an edit too, but only after hours. */
+/* Adds the id of a delete record. Refuses an erasure or an edit. The restore would refuse them too, but perhaps only
+ * after hours. */
 static enum err add_record(struct undo_ids *ids, const struct jvalue *record, struct why *why)
 {
     const struct jvalue *id = jvalue_find(record, "delete_id"), *erase = jvalue_find(record, "erase");
@@ -53,6 +54,7 @@ static enum err add_record(struct undo_ids *ids, const struct jvalue *record, st
     return undo_ids_add(ids, id->string, why);
 }
 
+/* Adds the id on a line that is not empty. The line is either the id itself or a delete record in JSON. */
 static enum err add_line(struct undo_ids *ids, struct bytes line, struct why *why)
 {
     if (line.data[0] != '{')
@@ -126,7 +128,7 @@ static const char *plural(uint64_t count)
     return count == 1 ? "" : "s";
 }
 
-/* Prints a text from a source without control characters. */
+/* Prints a text that comes from a backup or a data directory, and replaces its control characters with '?'. */
 static void print_plain(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++)
@@ -143,6 +145,7 @@ static void print_channel(struct channel channel)
     print_plain(channel.id);
 }
 
+/* Prints why the undo could not bring these messages back. */
 static void print_reason(const struct msg_kept *kept)
 {
     switch (kept->reason) {
@@ -174,6 +177,7 @@ static void print_reason(const struct msg_kept *kept)
     }
 }
 
+/* Lists the messages that stay deleted, by channel and reason. */
 static void print_kept(const struct restore_report *report)
 {
     bool may_name_more = false;
@@ -192,6 +196,7 @@ static void print_kept(const struct restore_report *report)
         printf("If such a delete or job was a part of the mistake, for example a retry, add it with --undo.\n");
 }
 
+/* Lists the channels in which retention will delete the returned messages again. */
 static void print_expiring(const struct restore_report *report)
 {
     bool has_heading = false;
@@ -202,6 +207,7 @@ static void print_expiring(const struct restore_report *report)
             printf("When the node starts, retention deletes some of them again in these channels. To prevent that,\n"
                    "restore with --hold, and correct the rule or limit before you lift the hold:\n");
         has_heading = true;
+
         printf("  ");
         print_channel(report->returned_to[i].channel);
         printf("\n");

@@ -14,8 +14,8 @@ struct undo_ids {
 
 /* Adds the id of a delete, such as 3-17, or of a job. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why);
-/* Adds the ids of a file, which may be a pipe. Each line is an id, or a delete record in JSON. There must be at least one.
- * Errors: ERR_BAD_PARAMETER */
+/* Adds the ids of a file, which may be a pipe. Each line is an id, or a delete record in JSON. The file must have at
+ * least one. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *why);
 bool undo_ids_is_empty(const struct undo_ids *ids);
 struct msg_undo undo_ids_get(const struct undo_ids *ids); /* valid until `ids` changes */
