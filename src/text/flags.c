@@ -296,13 +296,17 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
     }
 }
 
+/* Appends one line of a help text, broken between words. line[len] must be its newline. */
 static void wrap_line(const char *line, size_t len, struct buf *out)
 {
+    /* Continuation lines are indented to the second column, which begins after the last two spaces in the left half
+     * of the line. */
     size_t indent = 0, column = 0;
     for (size_t i = 2; i < len && i < HELP_COLUMNS / 2; i++)
         if (line[i - 2] == ' ' && line[i - 1] == ' ')
             indent = i;
 
+    /* Copy word by word. A line break replaces the space before a word that does not fit. */
     for (size_t at = 0, word; at < len; at += word, column += word) {
         word = 1 + strcspn(line + at + 1, " \n"); /* length of the word and the space before it */
         if (column + word > HELP_COLUMNS && line[at] == ' ') {
