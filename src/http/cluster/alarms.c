@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes below /v1/alarms, and the metrics of alarms. An alarm belongs to one node, and its id begins with
  * that node's id. Any node lists and clears the alarms of all. Overdue background work is listed together with them. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "http/cluster/handlers.h"
@@ -16,7 +17,7 @@
 static json_t *id_json(node_id node, const char *name)
 {
     char text[64];
-    (void)snprintf(text, sizeof(text), "%llu-%s", (unsigned long long)node, name);
+    (void)snprintf(text, sizeof(text), "%" PRIu64 "-%s", node, name);
     return jtree_text(text);
 }
 
@@ -53,8 +54,8 @@ void metrics_write_overdue(struct buf *out, const char *prefix, const struct nod
                  "By how much the oldest item of this kind of background work is late; 0: none is.");
     for (int work = 0; work < NODE_WORKS; work++) {
         const struct node_overdue *item = &metrics->overdue[work];
-        buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %llu\n", prefix, work_names[work],
-                   item->ms == 0 ? "" : item->blocked_by, (unsigned long long)((item->ms + 999) / 1000));
+        buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %" PRIu64 "\n", prefix,
+                   work_names[work], item->ms == 0 ? "" : item->blocked_by, (item->ms + 999) / 1000);
     }
 }
 

@@ -177,7 +177,9 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
-    return (req->is_long ? node_get_slot : node_try_get_slot)(http_node(req->http), number, ret);
+    if (req->is_long)
+        return node_get_slot(http_node(req->http), number, ret);
+    return node_try_get_slot(http_node(req->http), number, ret);
 }
 
 /* If the slot's stored counters (channels, delete log, digest) were not cached, schedules `again` on a thread that may
@@ -251,9 +253,12 @@ static void visit_group(struct request *req, struct slots_state *state, const st
             continue;
 
         /* The leader's view replaces the local one, if it has arrived. */
-        bool is_asked = next < count && calls[next].slot == state->at;
-        bool is_leaders = (is_asked && take_view(&calls[next++], state->slot)) || is_led_here(req, state->slot);
-        state->on_slot(req, state->slot, is_leaders);
+        bool is_leaders = false;
+        if (next < count && calls[next].slot == state->at) {
+            is_leaders = take_view(&calls[next], state->slot);
+            next++;
+        }
+        state->on_slot(req, state->slot, is_leaders || is_led_here(req, state->slot));
     }
 }
 
@@ -344,8 +349,9 @@ static void judge_stop(struct request *req, const struct node_slot *slot, bool i
         has_unheard |= replica->unheard && replica->state != NODE_DOWN;
     }
 
-    /* Keep the first reason. Only the leader's view can show that the slot does not need this node. */
-    if (state->unsafe.err != OK || (is_leaders && !is_needed))
+    if (state->unsafe.err != OK) /* an earlier slot has already given a reason */
+        return;
+    if (is_leaders && !is_needed) /* only the leader's view can show that the slot does not need this node */
         return;
 
     /* A replica that has not answered its leader yet may still turn out to be up to date. */
@@ -369,10 +375,14 @@ static void stop_judge_again(struct request *req)
 static void stop_judged(struct request *req)
 {
     struct slots_state *state = req->state;
-    if (state->unsafe.err == OK)
+    if (state->unsafe.err == OK) {
         state->on_safe(req);
-    else if (!state->is_unknown || !request_wait_seen(req, stop_judge_again))
-        reply_problem(req, state->unsafe.err, &state->unsafe);
+        return;
+    }
+
+    if (state->is_unknown && request_wait_seen(req, stop_judge_again))
+        return;
+    reply_problem(req, state->unsafe.err, &state->unsafe);
 }
 
 void slots_check_stop(struct request *req, request_handler *on_safe)
@@ -410,12 +420,16 @@ static void one_slot(struct request *req, bool is_local)
     if (retry_on_read_thread(req, slot, is_local ? slot_local_run : slot_run))
         return;
 
-    if (!is_local && has_leader(slot) && !is_led_here(req, slot)) {
+    if (is_local) {
+        send_slot(req, slot, true, "local");
+    } else if (is_led_here(req, slot)) {
+        send_slot(req, slot, false, "leader");
+    } else if (has_leader(slot)) {
         prepare_view(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, slot_answered);
-        return;
+    } else {
+        send_slot(req, slot, false, "local");
     }
-    send_slot(req, slot, is_local, !is_local && is_led_here(req, slot) ? "leader" : "local");
 }
 
 void slot_run(struct request *req)
@@ -436,7 +450,8 @@ static void transfer_done(struct request *req)
         return;
 
     /* Wait a moment until this node knows the new leader too, so that the client's next request finds it. */
-    if (get_slot(req, req->slot, slot) && slot->leader != req->call.leader && request_wait_seen(req, transfer_done))
+    bool is_behind = get_slot(req, req->slot, slot) && slot->leader != req->call.leader;
+    if (is_behind && request_wait_seen(req, transfer_done))
         return;
 
     reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));

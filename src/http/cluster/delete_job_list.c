@@ -23,7 +23,7 @@ struct job_candidate {
 struct delete_job_listing {
     struct job_reading reading; /* must be the first member. Step 1 uses its `scan` too */
     struct job_list *list;
-    uint8_t source; /* enum msg_jobs_list */
+    enum msg_jobs_list source;
     struct consumers consumers;
     bool has_consumers;                /* false: slot 0 could not be read */
     uint32_t rounds, examined, listed; /* totals for this page: rounds, candidates, and jobs in the reply */
@@ -97,13 +97,16 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     /* The horizon rises if this slot has more jobs than its page, or if the candidates exceed one page. */
     if (page->more)
         raise_horizon(listing, page->last);
-    if (listing->count > MSG_JOBS_PAGE_MAX)
+    if (listing->count > MSG_JOBS_PAGE_MAX) {
         raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
+        listing->count = MSG_JOBS_PAGE_MAX;
+    }
+    if (!listing->has_horizon)
+        return;
 
     /* Drop the candidates below the horizon. A later round finds them again. */
-    while (listing->has_horizon && listing->count > 0 &&
-           (listing->count > MSG_JOBS_PAGE_MAX ||
-            msg_job_place_is_below(listing->candidates[listing->count - 1].place, listing->horizon)))
+    while (listing->count > 0 &&
+           msg_job_place_is_below(listing->candidates[listing->count - 1].place, listing->horizon))
         listing->count--;
 }
 
@@ -148,21 +151,25 @@ static void offer(struct request *req, struct delete_job_listing *listing, const
     json_object_set_new(view.details, "confirmed_everywhere",
                         listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
 
-    listing->listed += job_list_add(req, listing->list, &view);
+    if (job_list_add(req, listing->list, &view))
+        listing->listed++;
 }
 
 /* Ends a round in which the first `examined` candidates were examined. Then ends the page, or begins another round. */
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined)
 {
     struct job_list *list = listing->list;
+    listing->rounds++;
     listing->examined += examined;
 
     /* Continue after the last candidate that was examined or, if all were, at the horizon. */
     list->has_more = examined < listing->count || listing->has_horizon;
     list->below = examined < listing->count ? listing->candidates[examined - 1].place : listing->horizon;
 
-    bool is_spent = ++listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
-    if (!list->has_more || listing->listed == list->limit || is_spent || list->unknown != NULL)
+    bool is_page_done = !list->has_more || listing->listed == list->limit;
+    bool is_spent = listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
+    bool has_failed = list->unknown != NULL;
+    if (is_page_done || is_spent || has_failed)
         job_list_continue(req, list);
     else
         request_yield(req, begin_round);
@@ -232,8 +239,8 @@ static void consumers_read(struct request *req)
     begin_round(req);
 }
 
-/* Returns which of the slots' lists (enum msg_jobs_list) contains every job that the filter selects. */
-static uint8_t source_for(const struct job_list *list)
+/* Returns which of the slots' lists contains every job that the filter selects. */
+static enum msg_jobs_list source_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)
         return MSG_JOBS_OPEN;

@@ -86,10 +86,13 @@ static bool is_visible(struct request *req, const struct msg_delete_job *part)
     if (access_is_unlimited(req))
         return true;
 
+    if (!bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) || part->blocks)
+        return false;
+
     /* A part that has ended has dropped its channel names, so they cannot be checked. */
-    bool has_channels = (part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0;
-    return bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) && !part->blocks &&
-           (!has_channels || access_check_selection(req, &part->selection, NULL) == OK);
+    if ((part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0)
+        return true;
+    return access_check_selection(req, &part->selection, NULL) == OK;
 }
 
 /* Adds one slot's parts to reading->sums (slot_scan.visit). A slot that cannot be read is only counted. */
@@ -98,8 +101,9 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct job_reading *reading = (struct job_reading *)scan;
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
-        if (reading->unread++ == 0)
+        if (reading->unread == 0)
             reading->fault = *call;
+        reading->unread++;
         return OK;
     }
 
@@ -165,11 +169,12 @@ bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job
     if (job_sum_slots(job) == 0)
         return false;
 
-    /* In these cases no record is known to have expired. Those of a job that blocks a user never do. */
-    if (reading->unread > 0 || is_in_all_slots(reading, job) || job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks)
+    if (reading->unread > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
+        return true;
+    if (job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks) /* a running or blocking part does not expire */
         return true;
 
-    /* Some slots lack the job. A held job is shown even if it is old, because held parts expire later. */
+    /* The missing records of an old job have expired. A held job is still shown, because held parts expire later. */
     return job->parts[DELETE_JOB_HELD] > 0 || !is_old(reading, job);
 }
 

@@ -100,8 +100,10 @@ static void begin_unless_known(struct request *req)
 void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_known, delete_job_begun *next)
 {
     struct beginning *beginning = arena_alloc(&req->arena, sizeof(*beginning));
-    *beginning =
-        (struct beginning){{.ids = &beginning->command.delete_job.job, .count = 1}, *command, next, req->state, false};
+    *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .count = 1},
+                                    .command = *command,
+                                    .next = next,
+                                    .outer = req->state};
     req->state = beginning;
 
     if (may_be_known)
@@ -141,13 +143,19 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
     struct one_job *job = (struct one_job *)reading;
     job->indexes[reading->scan.at] = msg_job_index_to_confirm(part);
 
-    uint64_t last_index = MAX(part->log_index, part->last_index);
-    bool is_done = delete_job_is_finished(part->state);
     bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
-    if (part->state != DELETE_JOB_CANCELLED && !is_reached && job->open_count < SHOWN_SLOTS_MAX)
-        job->open[job->open_count++] =
-            (struct open_part){reading->scan.at, is_done, part->is_applied_everywhere,
-                               is_done ? part->ended_index : last_index, purge_scope_of(part->erases)};
+    if (is_reached || part->state == DELETE_JOB_CANCELLED)
+        return;
+    if (job->open_count >= SHOWN_SLOTS_MAX)
+        return;
+
+    bool has_ended = delete_job_is_finished(part->state);
+    uint64_t index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
+    job->open[job->open_count++] = (struct open_part){.slot = reading->scan.at,
+                                                      .has_ended = has_ended,
+                                                      .is_applied_everywhere = part->is_applied_everywhere,
+                                                      .index = index,
+                                                      .scope = purge_scope_of(part->erases)};
 }
 
 /* Sets req->state to a new struct one_job for the job that the path names. */
@@ -194,11 +202,11 @@ static enum err take_confirmations(struct request *req, struct one_job *job, str
 {
     const struct job_sum *sum = sum_of(job);
     uint32_t slots = job->reading.scan.end;
+    bool may_delete_more = sum->parts[DELETE_JOB_RUNNING] > 0 || job_sum_slots(sum) < slots;
     const struct confirmable deletes = {.selection = msg_job_channels(&sum->first),
                                         .indexes = job->indexes,
                                         .slots_count = slots,
-                                        .is_incomplete =
-                                            sum->parts[DELETE_JOB_RUNNING] > 0 || job_sum_slots(sum) < slots};
+                                        .is_incomplete = may_delete_more};
     return confirmations_take(req, &deletes, &job->confirmations, why);
 }
 
@@ -210,10 +218,12 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
 {
     uint32_t count = 1;
     items[0] = (struct node_job_item){.slot = part->slot, .result = "running"};
-    if (call->err != OK)
+    if (call->err != OK) {
         snprintf(items[0].reason, sizeof(items[0].reason), "%s", err_slug(call->err));
+        return count;
+    }
 
-    for (uint32_t i = 0; call->err == OK && i < call->admin->items_count; i++) {
+    for (uint32_t i = 0; i < call->admin->items_count; i++) {
         const struct node_admin_item *replica = &call->admin->items[i];
         bool is_pending = replica->unheard || replica->applied < part->index;
         struct node_job_item *item = &items[count++];
@@ -232,7 +242,10 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
     struct node_set listed = {0};
     for (uint32_t i = 0; i < job->open_count; i++) {
         const struct node_call *call = &req->calls[i];
-        for (uint32_t k = 0; call->err == OK && k < call->admin->items_count; k++) {
+        if (call->err != OK)
+            continue;
+
+        for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
             /* The set grows only for a new node, so each node is listed once. */
@@ -362,8 +375,9 @@ static bool have_all_reached(const struct request *req, const struct one_job *jo
 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
-            raft_index purged = replica->purged[job->open[i].scope];
-            if ((job->open[i].is_applied_everywhere ? purged : replica->applied) < job->open[i].index)
+            raft_index reached =
+                job->open[i].is_applied_everywhere ? replica->purged[job->open[i].scope] : replica->applied;
+            if (reached < job->open[i].index)
                 return false;
         }
     }
@@ -388,13 +402,12 @@ static void replicas_answered(struct request *req)
 static bool is_awaited(const struct one_job *job)
 {
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
-    bool will_be_purged = state != NODE_JOB_FAILED && state != NODE_JOB_CANCELLED;
-    if (is_refused_for_hold(job))
+    if (state == NODE_JOB_FAILED || is_refused_for_hold(job))
         return false;
 
     if (job->wait == WAIT_PURGED)
-        return will_be_purged && !job_sum_is_purged(&job->reading, sum_of(job));
-    return job->wait == WAIT_CONFIRMED && state != NODE_JOB_FAILED && !job->confirmations.is_confirmed;
+        return state != NODE_JOB_CANCELLED && !job_sum_is_purged(&job->reading, sum_of(job));
+    return job->wait == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
 }
 
 /* Runs when the job and the consumers have been read. Polls again if the client still waits, and otherwise goes on
@@ -402,7 +415,9 @@ static bool is_awaited(const struct one_job *job)
 static void consumers_read(struct request *req)
 {
     struct one_job *job = req->state;
-    uint64_t now_ms = req->timed_from_ms = clock_mono_ms();
+    uint64_t now_ms = clock_mono_ms();
+    req->timed_from_ms = now_ms;
+
     struct why why = {.err = OK};
     /* Only a certificate needs the consumers. After an error, a reply with the job has confirmed_everywhere: null. */
     if (take_confirmations(req, job, &why) != OK && job->wants_certificate) {

@@ -28,6 +28,15 @@ struct ready_check {
     struct node_ready_result result;
 };
 
+/* Returns the number of the check with this name, or NODE_READY_CHECKS if there is none. */
+static size_t find_check(struct bytes name)
+{
+    size_t i = 0;
+    while (i < NODE_READY_CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
+        i++;
+    return i;
+}
+
 /* Parses the query parameter `exclude`, a comma-separated list of names, and marks these checks as excluded. */
 static enum err read_excluded(struct request *req, struct ready_check *checks, struct why *why)
 {
@@ -36,13 +45,11 @@ static enum err read_excluded(struct request *req, struct ready_check *checks, s
         return OK;
 
     for (size_t start = 0; start <= text.len;) {
-        size_t end = start, i = 0;
+        size_t end = start;
         while (end < text.len && text.data[end] != ',')
             end++;
-        struct bytes name = bytes_of(text.data + start, end - start);
 
-        while (i < NODE_READY_CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
-            i++;
+        size_t i = find_check(bytes_of(text.data + start, end - start));
         if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
@@ -142,7 +149,10 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
     if (is_verbose)
         write_checks_text(&req->out, checks);
     buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
-    if (is_verbose || cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0)
+
+    /* Degraded slots alone are not worth a warning in the short form. */
+    bool is_serious = cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0;
+    if (is_verbose || is_serious)
         JTREE_EACH (warning, warnings)
             buf_printf(&req->out, "warning: %s\n", json_string_value(warning));
 

@@ -38,20 +38,27 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
+static bool is_delete_job_id(struct bytes id)
+{
+    struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
+    if (hex.len != DELETE_JOBS_DIGITS)
+        return false;
+
+    for (size_t i = 0; i < hex.len; i++)
+        if (memchr("0123456789abcdef", hex.data[i], 16) == NULL)
+            return false;
+    return true;
+}
+
 /* Returns the provider for an id of the form "delete-<hex digits>", "members-<revision>" or
  * "<node>-<start>-<number>". Any other id goes to the NODE provider, which reports that there is no such job.
  * *ret_number gets the revision or the node in the id, or 0. */
 static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
 {
-    struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
-    bool is_delete = hex.len == DELETE_JOBS_DIGITS;
-    for (size_t i = 0; is_delete && i < hex.len; i++)
-        is_delete = memchr("0123456789abcdef", hex.data[i], 16) != NULL;
-
     *ret_number = node_job_owner(id);
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
         return &providers[OPERATIONS];
-    return &providers[is_delete ? DELETES : NODE];
+    return &providers[is_delete_job_id(id) ? DELETES : NODE];
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -83,9 +90,11 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
     bool has_result = item->node == 0, is_family = item->family != NULL;
+    if (has_result) /* otherwise the item is already the first of the per-node items */
+        ++*at;
 
     json_t *nodes = json_array();
-    for (*at += has_result; *at < job->items_len; ++*at) {
+    for (; *at < job->items_len; ++*at) {
         const struct node_job_item *part = &job->items[*at];
         if (part->slot != item->slot || part->node == 0)
             break;
@@ -233,8 +242,8 @@ static void run_provider(struct request *req, bool cancels)
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;
     if (err == OK && provider->needs_admin)
         err = access_check_role(req, ROLE_ADMIN, &why);
-    if (err == OK && provider != &providers[DELETES] &&
-        (query_has(&req->query, "wait") || query_has(&req->query, "wait_for")))
+    bool wants_wait = query_has(&req->query, "wait") || query_has(&req->query, "wait_for");
+    if (err == OK && wants_wait && provider != &providers[DELETES])
         err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'wait_for' are only allowed for jobs that delete messages");
 
     if (err != OK)

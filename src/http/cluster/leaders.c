@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/admin/leaders:balance spreads the leaders evenly over the nodes. node_plan_leaders makes the plan. Unless
  * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "http/request/json_fields.h"
@@ -41,7 +42,7 @@ static void finish(struct request *req)
     for (uint32_t i = 0; i < balance->plan.nodes_count; i++) {
         const struct node_leader_count *count = &balance->plan.nodes[i];
         char node[24];
-        snprintf(node, sizeof(node), "%llu", (unsigned long long)count->node);
+        snprintf(node, sizeof(node), "%" PRIu64, count->node);
         json_object_set_new(before, node, jtree_u64(count->before));
         json_object_set_new(after, node, jtree_u64(count->after));
     }
@@ -56,8 +57,10 @@ static void count_failed(struct node_leader_plan *plan, const struct node_leader
 {
     for (uint32_t i = 0; i < plan->nodes_count; i++) {
         struct node_leader_count *count = &plan->nodes[i];
-        count->after += count->node == move->from;
-        count->after -= count->node == move->to;
+        if (count->node == move->from)
+            count->after++;
+        if (count->node == move->to)
+            count->after--;
     }
 }
 

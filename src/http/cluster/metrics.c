@@ -3,6 +3,8 @@
  * gauge whose value is unknown is left out. No label contains the name of a channel. */
 #include "http/cluster/metrics.h"
 
+#include <inttypes.h>
+
 #include "http/cluster/handlers.h"
 #include "http/request/reply.h"
 #include "http/request/stats.h"
@@ -18,7 +20,7 @@ void metrics_write(struct buf *buf, const char *prefix, const char *name, const 
                    uint64_t value)
 {
     metrics_head(buf, prefix, name, type, help);
-    buf_printf(buf, "%s%s %llu\n", prefix, name, (unsigned long long)value);
+    buf_printf(buf, "%s%s %" PRIu64 "\n", prefix, name, value);
 }
 
 static void write_histogram(struct buf *buf, const char *prefix, const char *name, const char *help,
@@ -31,14 +33,12 @@ static void write_histogram(struct buf *buf, const char *prefix, const char *nam
      * has all longer ones. */
     for (int i = 0; i < NODE_HISTOGRAM_BUCKETS - 1; i++) {
         sum += histogram->buckets[i];
-        buf_printf(buf, "%s%s_bucket{le=\"%g\"} %llu\n", prefix, name, (double)((uint64_t)16 << i) / 1e6,
-                   (unsigned long long)sum);
+        buf_printf(buf, "%s%s_bucket{le=\"%g\"} %" PRIu64 "\n", prefix, name, (double)((uint64_t)16 << i) / 1e6, sum);
     }
 
     sum += histogram->buckets[NODE_HISTOGRAM_BUCKETS - 1];
-    buf_printf(buf, "%s%s_bucket{le=\"+Inf\"} %llu\n%s%s_sum %.6f\n%s%s_count %llu\n", prefix, name,
-               (unsigned long long)sum, prefix, name, (double)histogram->sum_us / 1e6, prefix, name,
-               (unsigned long long)sum);
+    buf_printf(buf, "%s%s_bucket{le=\"+Inf\"} %" PRIu64 "\n%s%s_sum %.6f\n%s%s_count %" PRIu64 "\n", prefix, name, sum,
+               prefix, name, (double)histogram->sum_us / 1e6, prefix, name, sum);
 }
 
 /* Writes the counters, gauges and histograms that the tables of node/metrics.h list. */
@@ -67,10 +67,9 @@ static void write_catchups(struct buf *out, const char *prefix, const struct nod
                  "Catch-ups completed by this node as leader, by mode and reason.");
     for (int mode = 0; mode < NODE_CATCHUP_MODES; mode++)
         for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
-            buf_printf(out, "%scatchup_total{mode=\"%s\",reason=\"%s\"} %llu\n", prefix,
+            buf_printf(out, "%scatchup_total{mode=\"%s\",reason=\"%s\"} %" PRIu64 "\n", prefix,
                        node_catchup_mode_slug((enum node_catchup_mode)mode),
-                       node_catchup_reason_slug((enum node_catchup_reason)reason),
-                       (unsigned long long)metrics->catchups[mode][reason]);
+                       node_catchup_reason_slug((enum node_catchup_reason)reason), metrics->catchups[mode][reason]);
 }
 
 /* Writes the metrics of the process, under the names that all Prometheus clients use and without our prefix. */
@@ -97,8 +96,8 @@ static void write_process(struct buf *out)
     }
 
     metrics_head(out, "", "process_cpu_seconds_total", "counter", "CPU time of all threads.");
-    buf_printf(out, "process_cpu_seconds_total %llu.%06llu\n", (unsigned long long)(process.cpu_us / 1000000),
-               (unsigned long long)(process.cpu_us % 1000000));
+    buf_printf(out, "process_cpu_seconds_total %" PRIu64 ".%06" PRIu64 "\n", process.cpu_us / 1000000,
+               process.cpu_us % 1000000);
 }
 
 /* Writes a counter that has one series for each result of a comparison. */
@@ -106,9 +105,9 @@ static void write_results(struct buf *out, const char *prefix, const char *name,
                           uint64_t diverged, uint64_t unchecked)
 {
     metrics_head(out, prefix, name, "counter", help);
-    buf_printf(out, "%s%s{result=\"ok\"} %llu\n", prefix, name, (unsigned long long)ok);
-    buf_printf(out, "%s%s{result=\"diverged\"} %llu\n", prefix, name, (unsigned long long)diverged);
-    buf_printf(out, "%s%s{result=\"unchecked\"} %llu\n", prefix, name, (unsigned long long)unchecked);
+    buf_printf(out, "%s%s{result=\"ok\"} %" PRIu64 "\n", prefix, name, ok);
+    buf_printf(out, "%s%s{result=\"diverged\"} %" PRIu64 "\n", prefix, name, diverged);
+    buf_printf(out, "%s%s{result=\"unchecked\"} %" PRIu64 "\n", prefix, name, unchecked);
 }
 
 static void write_checks(struct buf *out, const char *prefix, const struct node_metrics *metrics)
@@ -131,9 +130,9 @@ static void write_certificates(struct request *req, const char *prefix, uint64_t
 
     metrics_head(&req->out, prefix, name, "gauge", "Expiry time of the certificate, in seconds since 1970.");
     if (http_s != 0)
-        buf_printf(&req->out, "%s%s{use=\"http\"} %llu\n", prefix, name, (unsigned long long)http_s);
+        buf_printf(&req->out, "%s%s{use=\"http\"} %" PRIu64 "\n", prefix, name, http_s);
     if (peers_s != 0)
-        buf_printf(&req->out, "%s%s{use=\"peers\"} %llu\n", prefix, name, (unsigned long long)peers_s);
+        buf_printf(&req->out, "%s%s{use=\"peers\"} %" PRIu64 "\n", prefix, name, peers_s);
 }
 
 void metrics_run(struct request *req)

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops. */
+#include <inttypes.h>
+
 #include "http/cluster/metrics.h"
 #include "http/request/reply.h"
 
@@ -21,28 +23,29 @@ static void write_route(const struct stats_route *route, struct stats_labels lab
          * value of a series. */
         if (count == 0 && (digit == 1 || digit == 3))
             continue;
-        buf_printf(buf, "%shttp_requests_total{operation=\"%s\",route=\"%s\",code=\"%dxx\"} %llu\n", prefix,
-                   operation_names[labels.operation], labels.route, digit, (unsigned long long)count);
+        buf_printf(buf, "%shttp_requests_total{operation=\"%s\",route=\"%s\",code=\"%dxx\"} %" PRIu64 "\n", prefix,
+                   operation_names[labels.operation], labels.route, digit, count);
     }
 }
 
 static void write_latency(const struct stats_latency *latency, const char *operation, const char *prefix,
                           struct buf *buf)
 {
-    unsigned long long count = 0;
+    uint64_t count = 0;
 
     /* Prometheus buckets are cumulative. The last one has no upper bound. */
     for (int i = 0; i < STATS_BUCKETS; i++) {
         count += get(&latency->buckets[i]);
-        buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %llu\n", prefix, operation,
+        buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %" PRIu64 "\n", prefix, operation,
                    stats_bounds_us[i] / 1e6, count);
     }
 
     count += get(&latency->buckets[STATS_BUCKETS]);
-    buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"+Inf\"} %llu\n", prefix, operation, count);
+    buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"+Inf\"} %" PRIu64 "\n", prefix, operation,
+               count);
     buf_printf(buf, "%shttp_request_seconds_sum{operation=\"%s\"} %.6f\n", prefix, operation,
                (double)get(&latency->sum_us) / 1e6);
-    buf_printf(buf, "%shttp_request_seconds_count{operation=\"%s\"} %llu\n", prefix, operation, count);
+    buf_printf(buf, "%shttp_request_seconds_count{operation=\"%s\"} %" PRIu64 "\n", prefix, operation, count);
 }
 
 static void write_errors(const struct http_stats *stats, const char *prefix, struct buf *buf)
@@ -50,8 +53,8 @@ static void write_errors(const struct http_stats *stats, const char *prefix, str
     metrics_head(buf, prefix, "http_errors_total", "counter", "Replies with a status of 500 or above, by error code.");
     for (enum err err = OK + 1; err < ERR_COUNT; err++)
         if (reply_status_of(err) >= 500 && reply_public_error(err) == err)
-            buf_printf(buf, "%shttp_errors_total{error=\"%s\"} %llu\n", prefix, err_slug(err),
-                       (unsigned long long)get(&stats->failed[err]));
+            buf_printf(buf, "%shttp_errors_total{error=\"%s\"} %" PRIu64 "\n", prefix, err_slug(err),
+                       get(&stats->failed[err]));
 }
 
 void metrics_write_requests(struct request *req, const char *prefix)

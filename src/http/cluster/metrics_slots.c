@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The part of GET /metrics about slots and replicas. Each node reports its own Raft logs. Only the leader of a slot
  * reports its replicas, so a sum over all nodes counts each replica once. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "http/request/limits.h"
@@ -134,7 +135,9 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
     }
     /* A slot is at risk if a voter is down, and one more would cost it the majority. Slots with one or two voters
      * can never lose any, and are not counted. */
-    sums->at_risk += voters > 2 && alive <= voters / 2 + 1 && alive < voters;
+    uint32_t majority = voters / 2 + 1;
+    if (voters > 2 && alive < voters && alive <= majority)
+        sums->at_risk++;
 }
 
 static void add_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
@@ -156,13 +159,12 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
     metrics_head(out, prefix, "replicas", "gauge",
                  "Follower replicas of slots led by this node, by replication state.");
     for (size_t i = 0; i < ARRAY_LEN(state_names); i++)
-        buf_printf(out, "%sreplicas{state=\"%s\"} %llu\n", prefix, state_names[i], (unsigned long long)sums->states[i]);
+        buf_printf(out, "%sreplicas{state=\"%s\"} %" PRIu64 "\n", prefix, state_names[i], sums->states[i]);
 
     metrics_head(out, prefix, "replicas_compared", "gauge",
                  "Follower replicas of slots led by this node, by the result of their last comparison.");
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
-        buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
-                   (unsigned long long)sums->checked[i]);
+        buf_printf(out, "%sreplicas_compared{result=\"%s\"} %" PRIu64 "\n", prefix, checked_names[i], sums->checked[i]);
 
     write_gauge(out, prefix, "replica_lag_count",
                 "Voting replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
@@ -182,15 +184,15 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
 
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        buf_printf(out, "%speer_up{peer=\"%llu\"} %d\n", prefix, (unsigned long long)cluster->peers[i].id,
+        buf_printf(out, "%speer_up{peer=\"%" PRIu64 "\"} %d\n", prefix, cluster->peers[i].id,
                    cluster->peers[i].up || cluster->peers[i].self);
 
     metrics_head(out, prefix, "deletes_pending", "gauge",
                  "Deletes in slots led by this node that a replica has not confirmed as applied, at most 1000.");
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (!sums->pending[i].is_unknown)
-            buf_printf(out, "%sdeletes_pending{replica=\"%llu\"} %llu\n", prefix,
-                       (unsigned long long)sums->pending[i].node, (unsigned long long)sums->pending[i].count);
+            buf_printf(out, "%sdeletes_pending{replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, sums->pending[i].node,
+                       sums->pending[i].count);
 
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
                  "Age of the oldest of these deletes; 0 if there is none.");
@@ -199,9 +201,8 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
         uint64_t age_ms = from_ms == 0 || from_ms > now_ms ? 0 : now_ms - from_ms;
         if (sums->pending[i].is_unknown)
             continue;
-        buf_printf(out, "%sdeletes_pending_oldest_seconds{replica=\"%llu\"} %llu.%03llu\n", prefix,
-                   (unsigned long long)sums->pending[i].node, (unsigned long long)(age_ms / 1000),
-                   (unsigned long long)(age_ms % 1000));
+        buf_printf(out, "%sdeletes_pending_oldest_seconds{replica=\"%" PRIu64 "\"} %" PRIu64 ".%03" PRIu64 "\n", prefix,
+                   sums->pending[i].node, age_ms / 1000, age_ms % 1000);
     }
 }
 
@@ -235,7 +236,7 @@ static void write_slot_gauge(struct buf *out, const char *prefix, const struct s
 
         uint64_t value;
         memcpy(&value, (const char *)&all[i] + gauge->offset, sizeof(value));
-        buf_printf(out, "%s%s{slot=\"%u\"} %llu\n", prefix, gauge->name, i, (unsigned long long)value);
+        buf_printf(out, "%s%s{slot=\"%u\"} %" PRIu64 "\n", prefix, gauge->name, i, value);
     }
 }
 
@@ -255,7 +256,8 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     for (uint32_t i = 0; i < slots; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
-        if (!(sums->may_wait ? node_get_slot : node_try_get_slot)(node, i, &all[i]))
+        bool is_found = sums->may_wait ? node_get_slot(node, i, &all[i]) : node_try_get_slot(node, i, &all[i]);
+        if (!is_found)
             all[i].replicas_count = 0;
         add_slot(req, &all[i], sums);
         if (may_retry && (sums->is_incomplete || !all[i].has_counts))
@@ -268,11 +270,13 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     metrics_head(out, prefix, "replica_lag_entries", "gauge",
                  "Log entries that a replica lacks, in slots led by this node.");
     for (uint32_t i = 0; i < slots; i++) {
-        for (uint32_t j = 0; all[i].leader == node_self(node) && j < all[i].replicas_count; j++) {
+        if (all[i].leader != node_self(node))
+            continue;
+        for (uint32_t j = 0; j < all[i].replicas_count; j++) {
             const struct node_replica *replica = &all[i].replicas[j];
             if (replica->node != node_self(node) && !replica->unheard)
-                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%llu\"} %llu\n", prefix, i,
-                           (unsigned long long)replica->node, (unsigned long long)replica->lag);
+                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, i,
+                           replica->node, replica->lag);
         }
     }
 

@@ -139,7 +139,10 @@ static void list_reported(struct request *req, const struct reports *reports)
     list->reports = reports;
     for (uint32_t at = 0; at < reports->count; at++) {
         const struct reported *one = &reports->nodes[at];
-        for (uint32_t i = 0; one->failure == NULL && i < one->report.jobs_count; i++) {
+        if (one->failure != NULL)
+            continue;
+
+        for (uint32_t i = 0; i < one->report.jobs_count; i++) {
             struct job_view view = view_of(one->node, &one->report.jobs[i]);
             job_list_add(req, list, &view);
         }

@@ -2,6 +2,7 @@
 /* The provider (job_view.h) for membership changes ("operations"), which are shown as jobs named
  * "members-<revision>". The member table stores the current operation and a few earlier ones, so any node can report
  * them, even after a restart. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,7 +13,7 @@
 const char *node_operations_id(struct request *req, uint64_t revision)
 {
     char *id = arena_alloc(&req->arena, NODE_JOB_ID_BYTES);
-    snprintf(id, NODE_JOB_ID_BYTES, NODE_OPERATION_PREFIX "%llu", (unsigned long long)revision);
+    snprintf(id, NODE_JOB_ID_BYTES, NODE_OPERATION_PREFIX "%" PRIu64, revision);
     return id;
 }
 
@@ -56,7 +57,7 @@ static const char *wait_of(struct request *req, const struct node_operation *ope
 
     bool is_refused = down->refusal[0] != '\0';
     char text[sizeof(down->refusal) + 128];
-    snprintf(text, sizeof(text), "no connection to node %llu%s: %s%s", (unsigned long long)down->id,
+    snprintf(text, sizeof(text), "no connection to node %" PRIu64 "%s: %s%s", down->id,
              down->id == operation->node ? "" : ", so operations that involve it are waiting",
              is_refused ? "" : "check that it is running and reachable at ",
              is_refused ? down->refusal : down->address);
@@ -97,7 +98,9 @@ static struct job_view view_of(struct request *req, const struct node_operation 
 /* Decodes the placement in the answer of a call. Returns NULL if the call has failed, or its answer is invalid. */
 static struct node_placement *decode(const struct node_call *call)
 {
-    return call->err != OK || call->answer == NULL ? NULL : node_placement_decode(blob_bytes(call->answer));
+    if (call->err != OK || call->answer == NULL)
+        return NULL;
+    return node_placement_decode(blob_bytes(call->answer));
 }
 
 /* Like decode, but frees the answer, and turns an invalid answer into an error of the call. */
@@ -129,9 +132,16 @@ uint64_t node_operations_revision(const struct request *req)
 /* Returns operation number `at` of a placement, counted from the newest, or NULL after the oldest. */
 static const struct node_operation *operation_at(const struct node_placement *placement, uint32_t at)
 {
-    if (placement->operation.state != NODE_OPERATION_NONE && at-- == 0)
-        return &placement->operation;
-    return at < placement->earlier_count ? &placement->earlier[placement->earlier_count - 1 - at] : NULL;
+    if (placement->operation.state != NODE_OPERATION_NONE) {
+        if (at == 0)
+            return &placement->operation;
+        at--;
+    }
+
+    /* `earlier` has the oldest operation first. */
+    if (at >= placement->earlier_count)
+        return NULL;
+    return &placement->earlier[placement->earlier_count - 1 - at];
 }
 
 /* Replies with the operation whose revision is req->number. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes that add, drain and remove nodes, and that show or replan the placement of slots. A change is
  * stored and answered with 202. It is complete when the placement reports all slots as settled. */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "http/request/json_fields.h"
@@ -76,7 +77,8 @@ static void changed(struct request *req)
 {
     struct node_cluster *cluster = req->state;
     node_get_cluster(http_node(req->http), cluster);
-    if (req->call.err == OK && cluster->revision < node_operations_revision(req) && request_wait_seen(req, changed))
+    bool is_behind = req->call.err == OK && cluster->revision < node_operations_revision(req);
+    if (is_behind && request_wait_seen(req, changed))
         return;
     answer(req, 202);
 }
@@ -148,7 +150,7 @@ static void change_one(struct request *req, enum node_member_what what)
     if (err == OK && query_has(&req->query, "dry_run"))
         err = query_bool(&req->query, "dry_run", &change.dry_run, &why);
     if (err == OK && (req->number == 0 || req->number > UINT16_MAX))
-        err = why_set(&why, ERR_NOT_FOUND, "there is no node %llu", (unsigned long long)req->number);
+        err = why_set(&why, ERR_NOT_FOUND, "there is no node %" PRIu64, req->number);
 
     if (err != OK)
         reply_problem(req, err, &why);

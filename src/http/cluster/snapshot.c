@@ -147,12 +147,12 @@ static enum err check_holds_all(struct node *node, struct why *why)
         held += node_get_slot_without_counts(node, i, slot) && slot->holds;
     free(slot);
 
-    return held == count
-               ? OK
-               : why_set(why, ERR_CONFLICT,
-                         "this node holds %u of %u slots: use 'lethectl backup', or get one 'slot' after the other "
-                         "from a node that holds it, and join the replies",
-                         held, count);
+    if (held == count)
+        return OK;
+    return why_set(why, ERR_CONFLICT,
+                   "this node holds %u of %u slots: use 'lethectl backup', or get one 'slot' after the other "
+                   "from a node that holds it, and join the replies",
+                   held, count);
 }
 
 void snapshot_run(struct request *req)

@@ -2,6 +2,7 @@
 /* The status page. The build embeds the files of src/http/ui into the program. The page uses the
  * same API as other clients. It loads nothing from other servers, and the content policy enforces
  * that. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/hash.h"
@@ -26,7 +27,7 @@ static const char content_policy[] =
 
 static void send_file(struct request *req, const struct ui_file *file)
 {
-    snprintf(req->etag, sizeof(req->etag), "\"%016llx\"", (unsigned long long)hash64_of(file->content, 0));
+    snprintf(req->etag, sizeof(req->etag), "\"%016" PRIx64 "\"", hash64_of(file->content, 0));
     reply_header(req, "Content-Security-Policy", content_policy);
     reply_header(req, "Referrer-Policy", "no-referrer");
     reply_header(req, "Cache-Control", "no-cache");
