@@ -84,7 +84,8 @@ static enum err load_one(struct config *config, const char *variable, struct see
     bool from_file = false;
     enum config_option option = find_option(variable, len);
     size_t suffix = strlen("_FILE");
-    if (option == CONFIG_OPTIONS_COUNT && len > suffix && memcmp(variable + len - suffix, "_FILE", suffix) == 0) {
+    bool has_suffix = len > suffix && memcmp(variable + len - suffix, "_FILE", suffix) == 0;
+    if (option == CONFIG_OPTIONS_COUNT && has_suffix) {
         option = find_option(variable, len - suffix);
         from_file = true;
     }

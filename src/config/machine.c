@@ -6,6 +6,8 @@
  * log record, and a batch of rows. So the limit for each of these buffers is a small fraction of the memory. */
 #include "config/table.h"
 
+#include <inttypes.h>
+
 enum {
     CONNECTION_BYTES = 32 << 10,
     /* Memory to allow for each thread. A thread can hold a few large requests or blocks that no other limit counts. */
@@ -30,9 +32,10 @@ void config_fit_machine(struct config *config, struct process_limits limits)
     if (config->memory_bytes == 0)
         config->memory_bytes = MAX(memory / 4, CONFIG_MEMORY_MIN_BYTES);
     else if (config->memory_bytes > memory / 4 * 3)
-        config_table_warn(
-            config, "'storage.memory_bytes' leaves too little of %llu MiB, so the system may kill the node: lower it",
-            (unsigned long long)memory >> 20);
+        config_table_warn(config,
+                          "'storage.memory_bytes' leaves too little of %" PRIu64
+                          " MiB, so the system may kill the node: lower it",
+                          memory >> 20);
 
     /* The defaults in the table of options are bounds: a large machine gets more threads, and a small one gets lower
      * limits. */

@@ -91,8 +91,9 @@ void config_print(const struct config *config, struct buf *out)
         config_value_text(config, (enum config_option)i, out);
 
         size_t column = out->len - start;
-        buf_printf(out, "%*s # %s, %s\n", column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0, "",
-                   config_source_name(config->sources[i]), changes[config_table_rows[i].change]);
+        int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
+        buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),
+                   changes[config_table_rows[i].change]);
         previous = key;
     }
 }

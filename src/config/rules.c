@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "text/number.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -38,8 +39,9 @@ static bool is_loopback(const char *address)
         return false;
     /* The host must be numeric: a name such as 127.example.com is not a loopback address. */
     bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
-    return (is_number && host.len > 4 && memcmp(host.data, "127.", 4) == 0) ||
-           bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
+    if (is_number && host.len > 4 && memcmp(host.data, "127.", 4) == 0)
+        return true;
+    return bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
 }
 
 static enum err check_address(enum config_option option, const char *address, bool may_be_empty, struct why *why)
@@ -126,9 +128,11 @@ static enum err find_self(struct config *config, struct why *why)
         host[0] = '\0';
     host[strcspn(host, ".")] = '\0';
 
+    const char *wanted = is_set ? config->name : host;
+    bool takes_any = !is_set && config->members_count == 1;
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *member = &config->members[i];
-        if (strcmp(member->name, is_set ? config->name : host) == 0 || (!is_set && config->members_count == 1)) {
+        if (takes_any || strcmp(member->name, wanted) == 0) {
             config_table_set_string(&config->name, member->name);
             derive_addresses(config, member->address);
             return OK;
@@ -197,14 +201,21 @@ static bool is_among(const char *text, size_t len, const char *const *words, siz
     return false;
 }
 
-/* Checks that each item of log.modules has the form MODULE=LEVEL. */
+/* Returns whether an item of log.modules has the form MODULE=LEVEL. */
+static bool is_module_level(const char *item)
+{
+    const char *equals = strchr(item, '=');
+    if (equals == NULL)
+        return false;
+    return is_among(item, (size_t)(equals - item), modules, ARRAY_LEN(modules)) &&
+           is_among(equals + 1, strlen(equals + 1), levels, ARRAY_LEN(levels));
+}
+
 static enum err check_modules(const struct config_list *list, struct why *why)
 {
     for (size_t i = 0; i < list->count; i++) {
         const char *item = list->items[i];
-        const char *level = strchr(item, '=');
-        if (level == NULL || !is_among(item, (size_t)(level - item), modules, ARRAY_LEN(modules)) ||
-            !is_among(level + 1, strlen(level + 1), levels, ARRAY_LEN(levels)))
+        if (!is_module_level(item))
             return why_set(why, ERR_BAD_CONFIG,
                            "'log.modules' has '%s', but needs MODULE=LEVEL. Modules: access, "
                            "audit, config, http, "
@@ -214,29 +225,54 @@ static enum err check_modules(const struct config_list *list, struct why *why)
     return OK;
 }
 
+/* Returns the length of the host name, or of the IPv6 address in brackets, with which text begins; 0 if there is
+ * none. */
+static size_t host_len_of(const char *text)
+{
+    if (text[0] != '[')
+        return strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-._");
+
+    size_t inner = strspn(text + 1, "0123456789abcdef:.");
+    if (inner == 0 || text[1 + inner] != ']')
+        return 0;
+    return inner + 2;
+}
+
+/* Returns whether text is a colon and a port from 1 to 65535, without leading zeros. */
+static bool is_port_suffix(const char *text)
+{
+    if (text[0] != ':' || text[1] == '0')
+        return false;
+
+    size_t digits = strspn(text + 1, "0123456789");
+    if (digits < 1 || digits > 5 || text[1 + digits] != '\0')
+        return false;
+    return strtoul(text + 1, NULL, 10) <= UINT16_MAX;
+}
+
 /* Returns whether text is an origin as browsers send it: scheme://host, and :port unless that is the default port. */
 static bool is_origin(const char *text)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     static const char in_scheme[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
-    static const char in_host[] = "abcdefghijklmnopqrstuvwxyz0123456789-._";
 
     size_t scheme = strspn(text, in_scheme);
     if (strchr(letters, text[0]) == NULL || strncmp(text + scheme, "://", 3) != 0)
         return false;
 
     const char *host = text + scheme + 3;
-    size_t len = host[0] == '[' ? strspn(host + 1, "0123456789abcdef:.") + 2 : strspn(host, in_host);
-    if (len == 0 || (host[0] == '[' && (len == 2 || host[len - 1] != ']')))
+    size_t len = host_len_of(host);
+    if (len == 0)
         return false;
 
     const char *port = host + len;
     if (port[0] == '\0')
         return true;
-    size_t digits = strspn(port + 1, "0123456789");
-    return port[0] == ':' && digits >= 1 && digits <= 5 && port[1 + digits] == '\0' && port[1] != '0' &&
-           strtoul(port + 1, NULL, 10) <= 65535 && !(strncmp(text, "https:", 6) == 0 && strcmp(port, ":443") == 0) &&
-           !(strncmp(text, "http:", 5) == 0 && strcmp(port, ":80") == 0);
+    if (strncmp(text, "https:", 6) == 0 && strcmp(port, ":443") == 0)
+        return false;
+    if (strncmp(text, "http:", 5) == 0 && strcmp(port, ":80") == 0)
+        return false;
+    return is_port_suffix(port);
 }
 
 static enum err check_origins(const struct config_list *list, struct why *why)
@@ -274,9 +310,9 @@ static enum err check_prefix(const char *prefix, struct why *why)
 /* Warns if tokens may cross the network without TLS. */
 static void warn_of_plain_tokens(struct config *config)
 {
-    bool is_far =
+    bool is_exposed =
         !is_loopback(config->listen) || (config->admin_listen[0] != '\0' && !is_loopback(config->admin_listen));
-    if (config->tokens_file[0] != '\0' && config->tls_certificate[0] == '\0' && is_far)
+    if (config->tokens_file[0] != '\0' && config->tls_certificate[0] == '\0' && is_exposed)
         config_table_warn(config, "tokens are sent unencrypted: set 'http.tls', or use a proxy with TLS in front "
                                   "of this node");
 }
@@ -318,14 +354,14 @@ enum err config_rules_check(struct config *config, struct why *why)
                       "'cluster.tls.key'");
 
     if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)
-        err =
-            why_set(why, ERR_BAD_CONFIG,
-                    "'storage.memory_bytes' is %llu bytes, but must be at least 8MiB, or 0 for a quarter of the memory",
-                    (unsigned long long)config->memory_bytes);
+        err = why_set(why, ERR_BAD_CONFIG,
+                      "'storage.memory_bytes' is %" PRIu64
+                      " bytes, but must be at least 8MiB, or 0 for a quarter of the memory",
+                      config->memory_bytes);
     warn_of_plain_tokens(config);
     if (err == OK && config->max_message_bytes > config->max_body_bytes)
-        err =
-            why_set(why, ERR_BAD_CONFIG, "'http.max_message_bytes' (%llu) must not exceed 'http.max_body_bytes' (%llu)",
-                    (unsigned long long)config->max_message_bytes, (unsigned long long)config->max_body_bytes);
+        err = why_set(why, ERR_BAD_CONFIG,
+                      "'http.max_message_bytes' (%" PRIu64 ") must not exceed 'http.max_body_bytes' (%" PRIu64 ")",
+                      config->max_message_bytes, config->max_body_bytes);
     return err;
 }

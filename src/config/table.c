@@ -8,12 +8,13 @@
 #include "text/number.h"
 #include "text/words.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { KEY_MAX_BYTES = 128, SHOWN_MAX_BYTES = 60 };
+enum { KEY_MAX_BYTES = 128, SHOWN_MAX_BYTES = 60, ITEM_MAX_BYTES = 255 };
 
 const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT] = {
 /* clang-format off */
@@ -62,11 +63,11 @@ static const char *nearest_key(const char *key)
     /* A key is similar if it differs in at most a third of the characters, or in two. The first of equally similar
      * keys wins. */
     const char *ret = NULL;
-    size_t best = strlen(key) / 3 < 2 ? 2 : strlen(key) / 3;
+    size_t best = MAX(strlen(key) / 3, 2);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        size_t d = key_distance(key, config_table_rows[i].key);
-        if (d < best || (d == best && ret == NULL)) {
-            best = d;
+        size_t distance = key_distance(key, config_table_rows[i].key);
+        if (distance < best || (distance == best && ret == NULL)) {
+            best = distance;
             ret = config_table_rows[i].key;
         }
     }
@@ -117,10 +118,12 @@ static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_
 static void print_scaled(enum config_type type, uint64_t value, struct buf *out)
 {
     const struct config_unit *best = config_table_types[type].units;
-    for (const struct config_unit *unit = best; unit->name != NULL; unit++)
-        if (value != 0 ? value % unit->factor == 0 : unit->factor == 1)
+    for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
+        bool is_exact = value % unit->factor == 0;
+        if (unit->factor == 1 || (value != 0 && is_exact))
             best = unit;
-    buf_printf(out, "%llu%s", (unsigned long long)(value / best->factor), best->name);
+    }
+    buf_printf(out, "%" PRIu64 "%s", value / best->factor, best->name);
 }
 
 void config_table_print_range(const struct config_row *row, struct buf *out)
@@ -168,8 +171,8 @@ static enum err check_text(const struct config_row *row, const char *text, struc
     if (!utf8_is_valid(bytes) || utf8_has_control(bytes))
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be UTF-8 without control characters", row->key);
     if (len < row->min || len > row->max)
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must have %llu to %llu bytes, not %zu", row->key,
-                       (unsigned long long)row->min, (unsigned long long)row->max, len);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must have %" PRIu64 " to %" PRIu64 " bytes, not %zu", row->key,
+                       row->min, row->max, len);
     return OK;
 }
 
@@ -220,7 +223,9 @@ static struct config_list split_list(const char *text)
         if (end > start)
             config_list_add(&ret, text + start, end - start);
 
-        text += len + (text[len] == ',');
+        text += len;
+        if (*text == ',')
+            text++;
     }
     return ret;
 }
@@ -233,11 +238,11 @@ enum err config_table_set_list_take(struct config *config, enum config_option op
     assert(row->type == CONFIG_IS_LIST);
 
     if (items.count > row->max)
-        err = why_set(why, ERR_BAD_CONFIG, "'%s' may have at most %llu items, not %zu", row->key,
-                      (unsigned long long)row->max, items.count);
+        err = why_set(why, ERR_BAD_CONFIG, "'%s' may have at most %" PRIu64 " items, not %zu", row->key, row->max,
+                      items.count);
     for (size_t i = 0; i < items.count && err == OK; i++) {
         struct bytes item = bytes_of_string(items.items[i]);
-        if (!utf8_is_valid(item) || utf8_has_control(item) || item.len > 255)
+        if (!utf8_is_valid(item) || utf8_has_control(item) || item.len > ITEM_MAX_BYTES)
             err = why_set(why, ERR_BAD_CONFIG,
                           "item %zu of '%s' must be UTF-8 of at most 255 bytes without control "
                           "characters",

@@ -42,6 +42,17 @@ static enum err refuse(struct loader *loader, const char *sentence)
     return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
 }
 
+static bool has_anchor(const yaml_event_t *event)
+{
+    if (event->type == YAML_SCALAR_EVENT)
+        return event->data.scalar.anchor != NULL;
+    if (event->type == YAML_MAPPING_START_EVENT)
+        return event->data.mapping_start.anchor != NULL;
+    if (event->type == YAML_SEQUENCE_START_EVENT)
+        return event->data.sequence_start.anchor != NULL;
+    return false;
+}
+
 /* Reads the next event of libyaml into loader->event. Refuses aliases and anchors. */
 static enum err next_event(struct loader *loader)
 {
@@ -57,9 +68,7 @@ static enum err next_event(struct loader *loader)
 
     if (loader->event.type == YAML_ALIAS_EVENT)
         return refuse(loader, "aliases are not supported");
-    if ((loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.anchor != NULL) ||
-        (loader->event.type == YAML_MAPPING_START_EVENT && loader->event.data.mapping_start.anchor != NULL) ||
-        (loader->event.type == YAML_SEQUENCE_START_EVENT && loader->event.data.sequence_start.anchor != NULL))
+    if (has_anchor(&loader->event))
         return refuse(loader, "anchors are not supported");
     return OK;
 }
@@ -168,12 +177,15 @@ static enum err push_key(struct loader *loader)
         return refuse(loader, "the key is too long");
 
     enum config_option option = config_table_find(loader->path);
-    if (option == CONFIG_OPTIONS_COUNT && !is_section(loader->path))
+    if (option == CONFIG_OPTIONS_COUNT) {
+        if (is_section(loader->path))
+            return OK;
         return at_event(loader, config_table_unknown(loader->path, loader->why));
-    if (option != CONFIG_OPTIONS_COUNT && loader->is_given[option])
+    }
+
+    if (loader->is_given[option])
         return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
-    if (option != CONFIG_OPTIONS_COUNT)
-        loader->is_given[option] = true;
+    loader->is_given[option] = true;
     return OK;
 }
 
@@ -207,9 +219,11 @@ static enum err take_document(struct loader *loader)
         return err;
 
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
-    if (loader->event.type != YAML_MAPPING_START_EVENT && !is_empty)
+    if (is_empty)
+        return OK;
+    if (loader->event.type != YAML_MAPPING_START_EVENT)
         return refuse(loader, "the file must contain sections and options");
-    return is_empty ? OK : take_mapping(loader, 0);
+    return take_mapping(loader, 0);
 }
 
 /* Reads the whole file, which may have at most one document. */
