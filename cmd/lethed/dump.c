@@ -292,8 +292,10 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     enum err err = msg_get_slot_state(dump->msg, slot, &state, why);
     if (err == OK)
         err = store_log_bounds(dump->store, slot, &base_index, &base_term, &last_index);
-    if (err != OK || (state.applied_index == 0 && last_index == 0))
+    if (err != OK)
         return err;
+    if (state.applied_index == 0 && last_index == 0)
+        return OK;
 
     if (with_rows)
         err = dump_rows(dump, slot, why);

@@ -41,9 +41,13 @@ static void limit_allocator(void)
     if (process_get_limits("").memory_bytes >= LITTLE_BYTES)
         return;
 
-    bool is_set = mallctl == NULL ? mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES) == 1 && mallopt(M_ARENA_MAX, 4) == 1
-                                  : mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
-                                        mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
+    /* mallctl is a weak symbol. It is NULL if the program runs without jemalloc. */
+    bool is_set;
+    if (mallctl == NULL)
+        is_set = mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES) == 1 && mallopt(M_ARENA_MAX, 4) == 1;
+    else
+        is_set = mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
+                 mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
     if (!is_set)
         fprintf(stderr, "lethed: the allocator may keep freed memory\n");
 }
@@ -296,8 +300,10 @@ int main(int argc, char **argv)
 
     if (config_load(argc, argv, environ, &config, &action, &why) != OK)
         fprintf(stderr, "lethed: %s\n", why.text);
+    else if (action == CONFIG_RUN)
+        code = run(argc, argv, &config);
     else
-        code = action == CONFIG_RUN ? run(argc, argv, &config) : answer(&config, action);
+        code = answer(&config, action);
     config_done(&config);
     return code;
 }

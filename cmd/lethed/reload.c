@@ -28,13 +28,13 @@ struct config_view *config_view_new(const struct config *config, const struct co
 
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
-        bool is_other = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
-        config_view->values[i] =
-            (struct http_config_value){.key = config_key(option),
-                                       .value = text_of(config, option, &config_view->texts),
-                                       .source = config_source_name(config->sources[i]),
-                                       .is_reloadable = config_is_reloadable(option),
-                                       .after_restart = is_other ? text_of(next, option, &config_view->texts) : NULL};
+        bool needs_restart = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
+        config_view->values[i] = (struct http_config_value){
+            .key = config_key(option),
+            .value = text_of(config, option, &config_view->texts),
+            .source = config_source_name(config->sources[i]),
+            .is_reloadable = config_is_reloadable(option),
+            .after_restart = needs_restart ? text_of(next, option, &config_view->texts) : NULL};
     }
     return config_view;
 }
@@ -146,7 +146,9 @@ static enum err follow_set(struct running *running, enum file_set set, struct wh
     /* The files are still changing. That is an error only if the previous ones were invalid, or if it takes too
      * long. */
     bool has_failed = watch->reported != watch->in_use;
-    return has_failed || watch->changes > CHANGES_MAX ? why_set(why, ERR_BUSY, "the files are still changing") : OK;
+    if (has_failed || watch->changes > CHANGES_MAX)
+        return why_set(why, ERR_BUSY, "the files are still changing");
+    return OK;
 }
 
 void reload_changed_files(struct running *running)
@@ -185,7 +187,9 @@ static enum err take_files(struct running *running, struct why *why)
         err = take_set(running, FILES_CLUSTER_TLS, why);
     if (err == OK)
         err = take_set(running, FILES_TOKENS, why);
-    return err != OK ? err : take_set(running, FILES_HTTP_TLS, why);
+    if (err == OK)
+        err = take_set(running, FILES_HTTP_TLS, why);
+    return err;
 }
 
 /* Applies running->config to the node and the HTTP server: first the files, then the options. */
@@ -231,6 +235,8 @@ void reload(struct running *running)
     }
 
     setup_log(running->config);
+
+    /* `fresh` has the old values of the reloadable options, and the newly configured values of the others. */
     log_changes(&fresh, running->config, &fresh);
     show(running, &fresh);
     config_done(&fresh);

@@ -93,9 +93,10 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
 
-    enum err err = to->paths_count > 0 && to->data_dir != NULL && to->data_dir[0] != '\0'
-                       ? OK
-                       : why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
+    bool has_data_dir = to->data_dir != NULL && to->data_dir[0] != '\0';
+    enum err err = OK;
+    if (to->paths_count == 0 || !has_data_dir)
+        err = why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
     for (size_t i = 0; err == OK && i < words.count; i++)
         err = add_path(&flags[0], items[i], &why);
     if (err != OK)
@@ -160,7 +161,8 @@ static const char *plural(uint64_t count)
 /* Prints a line such as "Lost: no source has slots 1, 4-6." */
 static void print_slots(const char *text, const struct ranges *slots)
 {
-    printf("%s slot%s ", text, slots->count == 1 && slots->items[0].start == slots->items[0].end ? "" : "s");
+    bool is_one_slot = slots->count == 1 && slots->items[0].start == slots->items[0].end;
+    printf("%s slot%s ", text, is_one_slot ? "" : "s");
     for (size_t i = 0; i < slots->count; i++) {
         printf("%s%" PRIu64, i == 0 ? "" : ", ", slots->items[i].start);
         if (slots->items[i].end > slots->items[i].start)
@@ -281,8 +283,10 @@ static enum err run(const struct arguments *arguments, struct restore *restore, 
 
     /* The restored node begins a new cluster, so its data directory and the cluster get new random ids. */
     struct restore_report report = {0};
-    struct restore_target target = {
-        arguments->node_id, random_u64(), {.began_ms = clock_wall_ms()}, arguments->seq_margin};
+    struct restore_target target = {.node_id = arguments->node_id,
+                                    .incarnation = random_u64(),
+                                    .cluster = {.began_ms = clock_wall_ms()},
+                                    .seq_margin = arguments->seq_margin};
     random_fill(target.cluster.id, sizeof(target.cluster.id));
 
     catch_signals();

@@ -86,8 +86,11 @@ enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *w
         while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r' || line[len - 1] == ' '))
             len--;
         number++;
-        added += len > 0;
-        err = len > 0 ? add_line(ids, bytes_of(line, (size_t)len), why) : OK;
+        if (len == 0)
+            continue;
+
+        added++;
+        err = add_line(ids, bytes_of(line, (size_t)len), why);
     }
 
     /* A file without ids must not turn the undo into a plain restore. */
@@ -189,7 +192,11 @@ static void print_kept(const struct restore_report *report)
         printf(": %" PRIu64 " message%s: ", kept->count, plural(kept->count));
         print_reason(kept);
         printf("\n");
-        may_name_more |= (kept->reason == MSG_KEPT_BY_DELETE || kept->reason == MSG_KEPT_BY_JOB) && !kept->is_erasure;
+
+        /* The user can undo another delete or job as well, but never an erasure. */
+        bool is_kept_by_request = kept->reason == MSG_KEPT_BY_DELETE || kept->reason == MSG_KEPT_BY_JOB;
+        if (is_kept_by_request && !kept->is_erasure)
+            may_name_more = true;
     }
 
     if (may_name_more)
