@@ -307,15 +307,19 @@ static void wrap_line(const char *line, size_t len, struct buf *out)
             indent = i;
 
     /* Copy word by word. A line break replaces the space before a word that does not fit. */
-    for (size_t at = 0, word; at < len; at += word, column += word) {
-        word = 1 + strcspn(line + at + 1, " \n"); /* length of the word and the space before it */
-        if (column + word > HELP_COLUMNS && line[at] == ' ') {
+    size_t at = 0;
+    while (at < len) {
+        size_t word_len = 1 + strcspn(line + at + 1, " \n"); /* includes the space before the word */
+        if (column + word_len > HELP_COLUMNS && line[at] == ' ') {
             buf_printf(out, "\n%*s", (int)indent, "");
             column = indent;
             at++;
-            word--;
+            word_len--;
         }
-        buf_append(out, line + at, word);
+
+        buf_append(out, line + at, word_len);
+        at += word_len;
+        column += word_len;
     }
     buf_put_u8(out, '\n');
 }
