@@ -19,6 +19,7 @@ static void vprint_stderr(const char *format, va_list args)
     struct buf safe = BUF_INIT;
     int len = vasprintf(&text, format, args);
     assert(len >= 0); /* out of memory */
+
     utf8_append_escaped(&safe, bytes_of_string(text));
     fputs(buf_string(&safe), stderr);
     free(text);
@@ -36,6 +37,7 @@ void ctl_print_stderr(const char *format, ...)
 int ctl_fail(int code, const char *format, ...)
 {
     va_list args;
+
     fputs("lethectl: ", stderr);
     va_start(args, format);
     vprint_stderr(format, args);
@@ -78,6 +80,8 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     struct why why = {0};
     enum err err = client_call(ctl->client, request, reply, &why);
     int code = err != OK ? ctl_code_of_error(err) : ctl_code_of_status(reply->status);
+
+    /* If no server has accepted the request, the error of each one is shown. */
     if (err != OK || reply->status == 503) {
         print_faults(reply, &why);
     } else if (code != CTL_OK) {
@@ -88,6 +92,7 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
         buf_done(&problem);
         buf_done(&text);
     }
+
     if (err == ERR_OUTCOME_UNKNOWN)
         ctl_fail(code, "outcome unknown: a server may have applied the request");
     return code;
@@ -99,12 +104,14 @@ static int get(struct ctl *ctl, const char *path, json_t **ret_tree, struct jval
     struct client_reply reply;
     client_reply_init(&reply);
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
+
     struct why why = {0};
     int code = ctl_call(ctl, &request, &reply);
     struct bytes body = buf_bytes(&reply.body);
     if (code == CTL_OK &&
         (ret_tree != NULL ? jtree_parse(body, ret_tree, &why) : client_json_read(body, ret_messages, &why)) != OK)
         code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+
     client_reply_done(&reply);
     return code;
 }
@@ -130,12 +137,14 @@ int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_
     const struct client_request request = {
         .method = CLIENT_GET, .path = path, .may_repeat = true, .timeout_ms = timeout_ms};
     client_reply_init(&reply);
+
     int status = 0;
     if (client_call(ctl->client, &request, &reply, NULL) == OK) {
         status = reply.status;
         if (status == 200 && jtree_parse(buf_bytes(&reply.body), ret_node, NULL) != OK)
             status = 0;
     }
+
     client_reply_done(&reply);
     return status;
 }
@@ -168,13 +177,16 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
     bool has_body = body != NULL;
     if (has_body)
         jtree_append_take(&text, body);
+
     const struct client_request request = {
         .method = method, .path = path, .content_type = has_body ? "application/json" : NULL, .body = buf_bytes(&text)};
     struct why why = {0};
+
     client_reply_init(&reply);
     int code = ctl_call(ctl, &request, &reply);
     if (code == CTL_OK && jtree_parse(buf_bytes(&reply.body), ret_node, &why) != OK)
         code = ctl_fail(CTL_UNKNOWN, "%s: applied, but the reply is %s", reply.server, why.text);
+
     if (ret_location != NULL)
         buf_append_bytes(ret_location, buf_bytes(&reply.next));
     client_reply_done(&reply);
@@ -185,10 +197,13 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
 int ctl_write(struct bytes bytes)
 {
     struct buf safe = BUF_INIT;
+
+    /* The text may come from any client, and must not be able to control the terminal. */
     if (isatty(STDOUT_FILENO) == 1) {
         utf8_append_escaped(&safe, bytes);
         bytes = buf_bytes(&safe);
     }
+
     bool is_written = (bytes.len == 0 || fwrite(bytes.data, 1, bytes.len, stdout) == bytes.len) && fflush(stdout) == 0;
     buf_done(&safe);
     return is_written ? CTL_OK : ctl_fail(CTL_LOCAL, "cannot write to standard output");
@@ -252,6 +267,7 @@ static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
         is_quoted ^= page.data[i] == '"';
         lines += page.data[i] == '\n' && !is_quoted;
     }
+
     const uint8_t *end = memchr(page.data, '\n', page.len);
     size_t heading = end != NULL ? (size_t)(end - page.data) + 1 : 0;
     size_t skipped = is_first ? 0 : heading;
@@ -278,6 +294,7 @@ int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit
     uint64_t left = limit;
     int code = CTL_OK;
     bool more = true;
+
     while (code == CTL_OK && more && left > 0) {
         json_t *root = NULL;
         code = ctl_get(ctl, page_path(path, left, buf_string(&cursor), &full), &root);
@@ -287,11 +304,13 @@ int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit
             code = on_item(item, arg);
             left--;
         }
+
         buf_clear(&cursor);
         buf_append_string(&cursor, jtree_get_text(root, "next_cursor", ""));
         more = jtree_get_bool(root, "more", false) && cursor.len > 0;
         json_decref(root);
     }
+
     buf_done(&full);
     buf_done(&cursor);
     if (ret_more != NULL)
@@ -306,6 +325,7 @@ static int write_csv(struct ctl *ctl, const char *path, uint64_t left)
     int code = CTL_OK;
     bool is_first = true;
     client_reply_init(&reply);
+
     while (code == CTL_OK && left > 0 && (is_first || reply.next.len > 0)) {
         const struct client_request request = {.method = CLIENT_GET,
                                                .path = page_path(path, left, buf_string(&reply.next), &full),
@@ -318,6 +338,7 @@ static int write_csv(struct ctl *ctl, const char *path, uint64_t left)
         }
         is_first = false;
     }
+
     client_reply_done(&reply);
     buf_done(&full);
     return code;

@@ -47,6 +47,7 @@ struct ctl_flags {
     struct flag_list data_dirs;
 };
 
+/* The context of one run of lethectl. Each command receives it. */
 struct ctl {
     struct ctl_flags flags;
     struct client_access access;
@@ -141,9 +142,10 @@ int ctl_run_full_sync(struct ctl *ctl);
 
 /* Prints on stderr. Terminal control characters are replaced by escape sequences. */
 void ctl_print_stderr(const char *format, ...) PRINTF_LIKE(1, 2);
-/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. With CTL_OK, it prints a notice. */
+/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. With the code CTL_OK, the
+ * line is only a notice. */
 int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
-/* Sends a request. CTL_OK for a status below 300; otherwise prints the error. */
+/* Sends a request. Returns CTL_OK for a 2xx status. Otherwise prints the error, and returns its exit code. */
 int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
 /* The exit codes for an error of client_call and for the status of a reply. */
 int ctl_code_of_error(enum err err);

@@ -38,32 +38,39 @@ static void print_blockers(const json_t *job, struct buf *out)
                 ctl_list_node_reason(jtree_get_u64(node, "node", 0), reason, &blockers);
         }
     }
+
     if (blockers.len > 0)
         buf_printf(out, "; waits for %s", buf_string(&blockers));
     buf_done(&blockers);
 }
 
+/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With has_bar, the
+ * progress is drawn as a bar. */
 static void print_job(const json_t *job, bool has_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
     int percent = ctl_job_percent(job);
     ctl_print_spaced(jtree_get_text(job, "kind", "job"), out);
     buf_printf(out, " %s: %s", jtree_get_text(job, "id", "?"), jtree_get_text(job, "state", "?"));
+
     if (percent > 0 && has_bar) {
         buf_append_string(out, " ");
         client_print_bar(jtree_get_real(job, "progress", 0), out);
     } else if (percent > 0) {
         buf_printf(out, " %d %%", percent);
     }
+
     if (json_object_get(job, "message_count") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
         buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_message_count", 0));
+
     if (eta_ms > 0 && !is_over(job)) {
         buf_append_string(out, ", ");
         ctl_print_duration(eta_ms, out);
         buf_append_string(out, " left");
     }
+
     const char *detail = jtree_get_text(job, "detail", "");
     if (detail[0] != '\0' && !is_over(job)) {
         buf_append_string(out, "; ");
@@ -72,6 +79,7 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
     print_blockers(job, out);
 }
 
+/* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
 static int code_of_end(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
@@ -89,12 +97,14 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     uint64_t deadline_ms = clock_mono_ms() + ctl->flags.wait_ms;
     uint64_t pause_ms = POLL_FIRST_MS;
     client_line_start(&line, ctl->flags.is_quiet);
+
     int code = ctl_get(ctl, path, &job);
     while (code == CTL_OK && !is_over(job)) {
         struct buf text = BUF_INIT;
         print_job(job, line.is_terminal, &text);
         client_line_set(&line, jtree_get_text(job, "state", "?"), buf_string(&text));
         buf_done(&text);
+
         if (ctl->flags.has_wait && clock_mono_ms() + pause_ms > deadline_ms) {
             client_line_end(&line);
             code = ctl_fail(CTL_NOT_YET, "job %s is still running; to wait for it: lethectl job wait %s",
@@ -102,6 +112,8 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
             json_decref(job);
             return code;
         }
+
+        /* The pauses grow, so that the end of a short job is noticed soon, and a long job costs few requests. */
         ctl_sleep_ms(pause_ms);
         pause_ms = pause_ms * 2 < POLL_MOST_MS ? pause_ms * 2 : POLL_MOST_MS;
         json_decref(job);
@@ -109,12 +121,14 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
         code = ctl_get(ctl, path, &job);
     }
     client_line_end(&line);
+
     if (code != CTL_OK)
         return code;
     *ret_job = job;
     return code_of_end(job);
 }
 
+/* Prints the id of a job that has just started, or with -o json the whole reply. */
 static int print_started(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;
@@ -129,21 +143,25 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     json_t *root = NULL;
     struct buf location = BUF_INIT;
     int code = ctl_send(ctl, method, path, body, &location, &root);
+
     const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
     /* A delete job keeps the names that it selects only as a salted hash. The user needs the salt to show whose
      * messages the job's certificate is about. Print it now, because the wait may be interrupted. */
     if (salt != NULL && (!ctl->is_json || !ctl->flags.is_no_wait))
         ctl_fail(CTL_OK, "keep the salt %s: only with it can you show whom the job was for", salt);
+
     if (code == CTL_OK && ctl->flags.is_no_wait)
         code = print_started(ctl, root);
     else if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&location), ret_job);
     if (salt != NULL && *ret_job != NULL)
         json_object_set_new(*ret_job, "salt", jtree_text(salt));
+
     /* The job has started, and only the polling for its progress failed. */
     if (root != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN))
         code = ctl_fail(CTL_NOT_YET, "the job has begun, and may still run; to wait for it: lethectl job wait %s",
                         jtree_get_text(root, "id", "?"));
+
     json_decref(root);
     buf_done(&location);
     return code;
@@ -172,6 +190,7 @@ static void print_nodes(const json_t *nodes, struct buf *out)
         if (reason != NULL)
             buf_printf(out, " (%s)", ctl_plain_reason(reason));
     }
+
     if (out->len == start)
         buf_append_string(out, "-");
 }
@@ -181,10 +200,12 @@ static void add_slot(struct client_table *table, const json_t *item)
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
     print_nodes(json_object_get(item, "nodes"), &nodes);
     ctl_print_spaced(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
+
     ctl_add_u64(table, item, "slot");
     client_table_addf(table, "%s", result_of(item));
     client_table_add(table, buf_bytes(&nodes));
     client_table_add(table, buf_bytes(&reason));
+
     buf_done(&nodes);
     buf_done(&reason);
 }
@@ -196,12 +217,14 @@ static void print_slots(const json_t *items, bool is_wide, struct buf *out)
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     bool shows_all = is_wide || json_array_size(items) <= SHORT_LIST_SLOTS;
     bool has_rows = false;
+
     JTREE_EACH (item, items) {
         if (shows_all || strcmp(result_of(item), "ok") != 0) {
             add_slot(table, item);
             has_rows = true;
         }
     }
+
     if (has_rows)
         client_table_print(table, out);
     client_table_free(table);
@@ -213,12 +236,14 @@ static void print_families(const json_t *items, struct buf *out)
     static const char *const heads[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     char size[CLIENT_COUNT_SIZE];
+
     JTREE_EACH (item, items) {
         ctl_add_text(table, item, "family");
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_before", 0), size));
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_after", 0), size));
         client_table_addf(table, "%s", jtree_get_text(item, "reason", jtree_get_text(item, "result", "-")));
     }
+
     client_table_print(table, out);
     client_table_free(table);
 }
@@ -251,6 +276,7 @@ static void print_check(const json_t *items, bool is_wide, struct buf *out)
                client_plural(json_array_size(items), "slot").text, seen.ok, seen.diverged, seen.unchecked);
 }
 
+/* Prints the results of a check. Returns CTL_OK only if all its slots were compared, and are equal. */
 static int show_check(struct ctl *ctl, const json_t *job)
 {
     const json_t *items = json_object_get(job, "items");
@@ -263,6 +289,7 @@ static int show_check(struct ctl *ctl, const json_t *job)
     int code = ctl_write_take(&out);
     if (code != CTL_OK)
         return code;
+
     if (seen.diverged > 0)
         return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(seen.diverged, "slot").text);
     uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
@@ -276,6 +303,8 @@ int ctl_run_check(struct ctl *ctl)
     json_t *job = NULL;
     json_t *body = JTREE_OBJECT({"slot", ctl->flags.has_slot ? jtree_u64(ctl->flags.slot) : NULL});
     int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/checks", body, &job);
+
+    /* A job that has failed can still have the results of some slots. */
     if (job != NULL && (code == CTL_OK || json_array_size(json_object_get(job, "items")) > 0)) {
         int shown = show_check(ctl, job);
         code = code == CTL_OK ? shown : code;
@@ -298,9 +327,11 @@ static int show_job(struct ctl *ctl, const json_t *job)
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, NULL);
+
     print_job(job, false, &out);
     buf_append_string(&out, "\n");
     ctl_print_consumers(job, &out);
+
     const json_t *items = json_object_get(job, "items");
     const char *kind = jtree_get_text(job, "kind", "");
     if (json_array_size(items) == 0)
@@ -318,12 +349,14 @@ static void add_job(struct client_table *table, const json_t *job)
 {
     struct buf kind = BUF_INIT, left = BUF_INIT, started = BUF_INIT;
     int percent = ctl_job_percent(job);
+
     ctl_print_spaced(jtree_get_text(job, "kind", "-"), &kind);
     if (jtree_get_u64(job, "eta_ms", 0) > 0 && !is_over(job))
         ctl_print_duration(jtree_get_u64(job, "eta_ms", 0), &left);
     else
         buf_append_string(&left, "-");
     ctl_print_time(jtree_get_u64(job, "started_at", 0), &started);
+
     ctl_add_text(table, job, "id");
     client_table_add(table, buf_bytes(&kind));
     ctl_add_text(table, job, "state");
@@ -333,32 +366,37 @@ static void add_job(struct client_table *table, const json_t *job)
         client_table_addf(table, "-");
     client_table_add(table, buf_bytes(&left));
     client_table_add(table, buf_bytes(&started));
+
     buf_done(&kind);
     buf_done(&left);
     buf_done(&started);
 }
 
-/* Follows the cursor of the list at path, until `jobs` has at least `limit`. */
+/* Appends the jobs of the list at path to `jobs`, page by page, until it has at least `limit`. */
 static int add_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
 {
     struct buf next = BUF_INIT;
     int code = CTL_OK, reached = CTL_OK;
     buf_append_string(&next, path);
+
     while (code == CTL_OK && next.len > 0 && json_array_size(jobs) < limit) {
         json_t *page = NULL;
         code = ctl_get(ctl, buf_string(&next), &page);
         json_array_extend(jobs, json_object_get(page, "jobs"));
         if (ctl_check_reached(page) != CTL_OK) /* the later pages do not depend on that node */
             reached = CTL_UNREACHABLE;
+
         buf_clear(&next);
         if (jtree_get_bool(page, "more", false)) {
             buf_append_string(&next, path);
             client_url_append_query(&next, "cursor", jtree_get_text(page, "next_cursor", ""));
         }
+
         if (jtree_get_text(page, "unknown", NULL) != NULL)
             code = ctl_fail(CTL_UNREACHABLE, "the list may be incomplete: %s", jtree_get_text(page, "unknown", ""));
         json_decref(page);
     }
+
     buf_done(&next);
     return code != CTL_OK ? code : reached;
 }
@@ -369,17 +407,22 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
     enum { DEFAULT_LIMIT = 100 };
     const struct ctl_flags *flags = &ctl->flags;
     uint64_t limit = flags->state != NULL ? UINT64_MAX : DEFAULT_LIMIT;
+
     struct buf path = BUF_INIT;
     buf_append_string(&path, "/v1/jobs");
     if (flags->state != NULL)
         client_url_append_query(&path, "state", flags->state);
     if (flags->has_limit)
         limit = flags->limit;
+
     json_t *jobs = json_array();
     int code = add_pages(ctl, buf_string(&path), limit, jobs);
+
+    /* The last page may have brought more jobs than --limit allows. */
     while (flags->has_limit && json_array_size(jobs) > limit)
         json_array_remove(jobs, json_array_size(jobs) - 1);
     buf_done(&path);
+
     if (code == CTL_OK || json_array_size(jobs) > 0)
         *ret_root = JTREE_OBJECT({"jobs", json_incref(jobs)});
     json_decref(jobs);
@@ -391,6 +434,7 @@ int ctl_run_job_list(struct ctl *ctl)
     static const char *const heads[] = {"JOB", "KIND", "STATE", ">PROGRESS", ">LEFT", "STARTED"};
     json_t *root = NULL;
     int code = read_jobs(ctl, &root), written = CTL_OK;
+
     if (root != NULL && ctl->is_json) {
         written = ctl_write_tree(ctl, root, "jobs");
     } else if (root != NULL) {
@@ -400,6 +444,7 @@ int ctl_run_job_list(struct ctl *ctl)
             add_job(table, job);
         written = ctl_write_table_take(table);
     }
+
     json_decref(root);
     return code == CTL_OK ? written : code;
 }
@@ -422,11 +467,13 @@ int ctl_run_job_cancel(struct ctl *ctl)
     json_t *job = NULL;
     struct buf path = BUF_INIT;
     job_id_path(ctl, ":cancel", &path);
+
     int code = ctl_confirm(ctl, "A cancelled job cannot be resumed.", "Cancel the job?");
     if (code == CTL_OK)
         code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), NULL, &job);
     if (code == CTL_OK && job != NULL)
         code = show_job(ctl, job);
+
     json_decref(job);
     buf_done(&path);
     return code;

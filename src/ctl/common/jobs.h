@@ -13,8 +13,8 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
  * Returns CTL_NOT_YET if --wait runs out first. Prints an error and returns CTL_REFUSED if the job failed or was
  * cancelled. */
 int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
-/* Returns how far a job is, in percent. Returns 0 if a number would say nothing: the job does not run, or has no
- * progress to show. A delete job has none while a node is down, although the other nodes delete the messages. */
+/* Returns how far a job is, in percent. Returns 0 if the job does not run, or has no progress to show. A delete job
+ * shows no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
 int ctl_run_job_list(struct ctl *ctl);

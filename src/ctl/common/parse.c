@@ -8,6 +8,7 @@
 #include "ctl/common/command.h"
 #include "text/number.h"
 
+/* Parses a number from min to max. `what` names the number in the error. */
 static int parse_id(const char *what, const char *text, uint64_t min, uint64_t max, uint64_t *ret)
 {
     if (number_parse(bytes_of_string(text), max, ret) && *ret >= min)
@@ -23,8 +24,11 @@ int ctl_parse_slot(const char *text, uint64_t *ret_slot)
 
 int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
 {
+    /* Text that has only digits, or that cannot be a name, must be an id. */
     if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
         return parse_id("node", text, 1, UINT16_MAX, ret_id);
+
+    /* A replaced node and its successor can have the same name. The one that stays is preferred. */
     json_t *root = NULL;
     int code = ctl_get(ctl, "/v1/admin/placement", &root);
     *ret_id = 0;
@@ -34,6 +38,7 @@ int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
             *ret_id = jtree_get_u64(node, "id", 0);
     }
     json_decref(root);
+
     if (code == CTL_OK && *ret_id == 0)
         return ctl_fail(CTL_USAGE, "no node has the name '%s': see 'lethectl node list'", text);
     return code;
@@ -45,6 +50,7 @@ enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, st
     uint64_t type = 0;
     if (text[len] != '/' || !number_parse(bytes_of(text, len), UINT8_MAX, &type))
         return why_set(why, ERR_BAD_CHANNEL, "'%.80s' is not TYPE/ID, as in 2/room-1, with a TYPE from 0 to 255", text);
+
     const struct ctl_channel channel = {(uint8_t)type, text + len + 1};
     enum err err = channel_check((struct channel){channel.type, bytes_of_string(channel.id)}, why);
     if (err == OK)
@@ -59,6 +65,7 @@ enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_en
     if (!number_parse(bytes_of(text, len), INT64_MAX, ret_start) ||
         !number_parse(bytes_of_string(last), INT64_MAX, ret_end))
         return why_set(why, ERR_BAD_RANGE, "'%.60s' is not a seq or a range, as in 7 or 100-200", text);
+
     if (*ret_start == 0 || *ret_start > *ret_end)
         return why_set(why, ERR_BAD_RANGE, "'%.60s' must run upwards from at least 1", text);
     return OK;
@@ -76,6 +83,7 @@ bool ctl_is_yes(const char *line)
     static const char *const words[] = {"y", "yes"};
     size_t start = strspn(line, " \t");
     size_t len = strcspn(line + start, " \t\r\n");
+
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (strlen(words[i]) == len && strncasecmp(line + start, words[i], len) == 0)
             return true;

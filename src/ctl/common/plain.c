@@ -54,6 +54,7 @@ static const struct wording replica_states[] = {
     {"full", "copying everything"}, {"leaderless", "no leader"},  {"unseen", "no answer"},
 };
 
+/* Returns the words that the table has for this code, or NULL. */
 static const char *find_words(const struct wording *table, size_t count, struct bytes code)
 {
     for (size_t i = 0; i < count; i++)
@@ -87,6 +88,7 @@ void ctl_print_explained(const char *text, struct buf *out)
         buf_put_u8(out, (uint8_t)c);
         if (c != '(')
             continue;
+
         size_t len = strcspn(text, "()");
         const char *words = find_words(reasons, ARRAY_LEN(reasons), bytes_of(text, len));
         if (words != NULL && text[len] == ')') {

@@ -15,8 +15,8 @@ static struct bytes name_in(struct bytes line)
     return line;
 }
 
-/* Says why a line cannot be a name, or returns NULL. An erasure would find nothing for a name with an invisible mistake,
- * and would not say so, because the other names of the list match. */
+/* Returns why a line cannot be a name, or NULL. An erasure would find nothing for a name with an invisible mistake.
+ * It would not warn either, because the other names of the list match. */
 static const char *find_mistake(struct bytes name)
 {
     if (name.len == 0)
@@ -59,6 +59,7 @@ static int read_users(const char *path, json_t **ret_users)
     return code;
 }
 
+/* Returns text as a JSON string. Returns NULL for NULL, so that JTREE_OBJECT leaves out the member. */
 static json_t *if_given(const char *text)
 {
     return text == NULL ? NULL : jtree_text(text);
@@ -69,10 +70,12 @@ int ctl_selector(const struct ctl *ctl, json_t **ret_selector)
     const struct ctl_flags *flags = &ctl->flags;
     if (flags->from_uid != NULL && flags->users_file != NULL)
         return ctl_fail(CTL_USAGE, "give --from-uid or --from-uids, not both");
+
     json_t *users = if_given(flags->from_uid);
     int code = flags->users_file == NULL ? CTL_OK : read_users(flags->users_file, &users);
     if (code != CTL_OK)
         return code;
+
     *ret_selector =
         JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
                      {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},

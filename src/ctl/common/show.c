@@ -53,6 +53,7 @@ int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t 
     assert(count <= COLUMNS_MAX);
     for (size_t i = 0; i < count; i++)
         heads[i] = columns[i].head;
+
     struct client_table *table = client_table_new(heads, count);
     JTREE_EACH (item, list) {
         for (size_t i = 0; i < count; i++)
@@ -77,6 +78,7 @@ void ctl_print_value(const json_t *value, struct buf *out)
     } else if (value != NULL && !json_is_null(value)) {
         jtree_append(out, value);
     }
+
     if (out->len == start)
         buf_append_string(out, "-");
 }
@@ -122,9 +124,11 @@ int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question)
     char line[64];
     if (ctl->flags.is_yes)
         return CTL_OK;
+
     ctl_print_stderr("%s\n", consequence);
     if (isatty(STDIN_FILENO) != 1)
         return ctl_fail(CTL_NOT_CONFIRMED, "standard input is not a terminal: use --yes to confirm");
+
     ctl_print_stderr("%s [y/N] ", question);
     fflush(stderr);
     if (fgets(line, sizeof(line), stdin) == NULL || !ctl_is_yes(line))

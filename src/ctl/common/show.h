@@ -47,7 +47,7 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(
 /* Appends a message's payload on one line, shortened unless is_wide. */
 void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *out);
 
-/* Prints the consequence and asks the question, unless --yes is given. CTL_OK or CTL_NOT_CONFIRMED. */
+/* Prints the consequence and asks the question, unless --yes is given. Returns CTL_OK or CTL_NOT_CONFIRMED. */
 int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question);
 
 void ctl_sleep_ms(uint64_t ms);
