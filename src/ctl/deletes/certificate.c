@@ -20,15 +20,18 @@ int ctl_run_certificate_get(struct ctl *ctl)
     struct buf path = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
+
     /* The id of a delete begins with a digit ("3-7"); that of a job does not ("delete-0123456789abcdef"). */
     bool is_delete = ctl->words[0][0] >= '0' && ctl->words[0][0] <= '9';
     buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/jobs/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
     buf_append_string(&path, "/certificate");
+
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(&path), .may_repeat = true};
     int code = ctl_call(ctl, &request, &reply);
     if (code == CTL_OK)
         code = ctl_write(buf_bytes(&reply.body));
+
     client_reply_done(&reply);
     buf_done(&path);
     return code;
@@ -84,6 +87,7 @@ int ctl_run_key_list(struct ctl *ctl)
         code = ctl->is_json ? ctl_write_tree(ctl, root, "keys") : show_keys(root);
         json_decref(root);
     }
+
     if (code == CTL_OK)
         code = ctl_check_reached(cluster);
     json_decref(cluster);
@@ -118,6 +122,7 @@ static struct bytes trim(struct bytes text)
         from++;
     while (from < to && is_blank(text.data[to - 1]))
         to--;
+
     return from == to ? BYTES_NONE : bytes_of(text.data + from, to - from);
 }
 
@@ -135,6 +140,7 @@ int ctl_read_salt(const char *path, struct buf *salt)
         code = ctl_fail(CTL_LOCAL, "%s must have only %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
     else if (err != ERR_NOT_FOUND)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
+
     buf_done(&name);
     buf_done(&text);
     return code;
@@ -146,12 +152,14 @@ static bool has_line_end(const char *name)
     return name != NULL && strchr(name, '\n') != NULL;
 }
 
-/* Makes the selection of the names on the command line. A prefix that the job has kept need not be given. */
+/* Builds a selection from the names on the command line. The channel prefix need not be given if the certificate has
+ * it. */
 static int read_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
+
     json_t *selector = NULL;
     int code = ctl_selector(ctl, &selector);
     if (code != CTL_OK)
@@ -199,6 +207,7 @@ static const struct {
     [VERDICT_OTHER_NAMES] = {"other_names", "NOT FOR THESE NAMES", CTL_REFUSED},
 };
 
+/* The result of the checks of a certificate. */
 struct finding {
     enum verdict verdict;
     struct why why; /* for each verdict but "valid" */
@@ -208,12 +217,14 @@ struct finding {
     uint64_t replicas;             /* of the cluster, by the saved keys */
 };
 
+/* Sets a verdict other than "valid", and its reason. */
 static void conclude(struct finding *finding, enum verdict verdict, const char *reason)
 {
     finding->verdict = verdict;
     why_set(&finding->why, ERR_CONFLICT, "%s", reason);
 }
 
+/* Parses the document, and checks that its signatures fit the keys that it contains. */
 static void check_document(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
@@ -230,6 +241,7 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     if (flags->salt == NULL && flags->from_uid == NULL && flags->users_file == NULL && flags->channel_id == NULL &&
         flags->channel_prefix == NULL)
         return CTL_OK;
+
     const struct certificate_job *job = finding->certificate.parts[0].statement.job;
     if (job == NULL) {
         conclude(finding, VERDICT_OTHER_NAMES,
@@ -249,10 +261,13 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
         else
             conclude(finding, VERDICT_OTHER_NAMES, "the job was for other names, or the salt is that of another job");
     }
+
     buf_done(&salt);
     return code;
 }
 
+/* Checks that the signers' keys are among the saved `keys`. Without --keys, a certificate is trusted only if it was
+ * just received from the cluster. */
 static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cluster, struct finding *finding)
 {
     if (ctl->flags.keys != NULL) {
@@ -264,7 +279,8 @@ static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cl
     }
 }
 
-/* Whether to say what the certificate says. Whoever gives no keys wants to read it. Otherwise only a valid one may speak. */
+/* Returns whether the claims of the certificate are printed. They are if it is valid. They also are if no keys were
+ * given, because that user only wants to read the certificate. */
 static bool is_shown(const struct ctl *ctl, const struct finding *finding)
 {
     bool is_only_read = finding->is_read && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
@@ -276,7 +292,8 @@ static bool has_matched_nothing(const struct certificate *certificate)
     return certificate->parts[0].statement.job != NULL && certificate_sum(certificate).messages == 0;
 }
 
-/* Appends the lines that a reader in a hurry sees. A true certificate of nothing must not pass for a success. */
+/* Appends the verdict. A valid certificate of a job that has deleted nothing gets a warning first, so that a reader
+ * in a hurry does not take it for a success. */
 static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
     if (is_shown(ctl, finding) && has_matched_nothing(&finding->certificate))
@@ -291,7 +308,8 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     buf_append_string(out, ".\n");
 }
 
-/* A file of keys can have several clusters, and a forger would choose the smallest. So the reader must see which it is. */
+/* Appends which cluster has signed. The reader must see that, because a file of keys can have several clusters, and
+ * a forger would choose the smallest. */
 static void append_signers(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
     if (ctl->flags.keys == NULL) {
@@ -375,7 +393,8 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
         return ctl_fail(CTL_LOCAL, "%s", why.text);
     }
 
-    /* The first check that fails decides. The keys come last, because only they can leave the question open. */
+    /* The first check that fails decides the verdict. The keys are checked last, because their failure proves
+     * nothing: it only means that the certificate cannot be checked. */
     struct finding finding = {.verdict = VERDICT_VALID};
     struct arena arena;
     arena_init(&arena);

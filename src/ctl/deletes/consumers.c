@@ -7,6 +7,7 @@ static void add_row(struct client_table *table, const json_t *consumer)
     struct buf lag = BUF_INIT, updated = BUF_INIT;
     ctl_print_duration(jtree_get_u64(consumer, "lag_ms", 0), &lag);
     ctl_print_time(jtree_get_u64(consumer, "updated_at", 0), &updated);
+
     ctl_add_text(table, consumer, "name");
     ctl_add_value(table, json_object_get(consumer, "channel_type"));
     ctl_add_text(table, consumer, "channel_prefix");
@@ -14,6 +15,7 @@ static void add_row(struct client_table *table, const json_t *consumer)
     ctl_add_text(table, consumer, "state");
     client_table_add(table, buf_bytes(&lag));
     client_table_add(table, buf_bytes(&updated));
+
     buf_done(&lag);
     buf_done(&updated);
 }

@@ -21,13 +21,15 @@ struct listed_delete {
     char *json; /* owned; the record as JSON text, which takes much less memory than a tree */
 };
 
-/* The newest records so far. */
+/* The newest records that have been read so far. `kept` is how many will be shown, and is_cut says that older ones
+ * were dropped. */
 struct newest {
     struct listed_delete *records; /* owned; has space for 2 * kept records */
     size_t count, kept;
     bool is_cut;
 };
 
+/* Orders records by time, the newest first. */
 static int compare_records(const void *a, const void *b)
 {
     const struct listed_delete *one = a, *two = b;
@@ -36,6 +38,7 @@ static int compare_records(const void *a, const void *b)
     return strcmp(one->json, two->json);
 }
 
+/* Sorts the records, and frees all but the newest `kept`. */
 static void drop_old(struct newest *newest)
 {
     qsort(newest->records, newest->count, sizeof(*newest->records), compare_records);
@@ -53,6 +56,8 @@ static int add_record(const json_t *record, void *arg)
     newest->records[newest->count++] =
         (struct listed_delete){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
     buf_done(&json);
+
+    /* Sorting only when the array is full keeps the memory bounded, without a sort for each record. */
     if (newest->count == 2 * newest->kept)
         drop_old(newest);
     return CTL_OK;
@@ -66,6 +71,7 @@ static void add_row(struct client_table *table, const json_t *record)
         buf_append_string(&ranges, ranges.len > 0 ? " " : "");
         ctl_print_range(jtree_get_u64(range, "start_seq", 0), jtree_get_u64(range, "end_seq", 0), &ranges);
     }
+
     client_table_add(table, buf_bytes(&time));
     ctl_add_text(table, record, "operator");
     client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(record, "channel_type", 0),
@@ -78,16 +84,19 @@ static void add_row(struct client_table *table, const json_t *record)
     ctl_add_text(table, record, "reason");
     ctl_add_text(table, record, "delete_id");
     ctl_add_text(table, record, "request_id");
+
     buf_done(&time);
     buf_done(&ranges);
 }
 
+/* Prints the records, the oldest first, as a table or as JSON. */
 static int show_newest(struct ctl *ctl, const struct newest *newest)
 {
     static const char *const heads[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
                                         ">DELETED", "REASON",   "DELETE",  "REQUEST"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     struct buf json = BUF_INIT, out = BUF_INIT;
+
     buf_append_string(&json, "{\"deletes\":[");
     for (size_t i = newest->count; i-- > 0;) {
         json_t *record = NULL;
@@ -98,6 +107,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
         buf_printf(&json, "%s%s", newest->records[i].json, i > 0 ? "," : "");
     }
     buf_printf(&json, "],\"more\":%s}", newest->is_cut ? "true" : "false");
+
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&json), NULL, &out);
     else
@@ -105,6 +115,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
     int code = ctl_write(buf_bytes(&out));
     if (newest->is_cut)
         ctl_fail(CTL_OK, "older deletes are not shown: raise --limit (%zu), or use -o ndjson", newest->kept);
+
     client_table_free(table);
     buf_done(&json);
     buf_done(&out);
@@ -116,12 +127,14 @@ static int list_newest(struct ctl *ctl, const char *path)
     uint64_t kept = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
     if (kept > SHOWN_MAX)
         return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
+
     struct newest newest = {.kept = (size_t)kept,
                             .records = alloc_zero(2 * (size_t)kept * sizeof(struct listed_delete))};
     int code = ctl_each(ctl, path, "deletes", UINT64_MAX, add_record, &newest, NULL);
     drop_old(&newest);
     if (code == CTL_OK)
         code = show_newest(ctl, &newest);
+
     for (size_t i = 0; i < newest.count; i++)
         free(newest.records[i].json);
     free(newest.records);
@@ -137,6 +150,7 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
                                       {"channel_prefix", flags->channel_prefix},
                                       {"since", flags->since},
                                       {"until", flags->until}};
+
     struct buf path = BUF_INIT;
     if (channel != NULL)
         ctl_channel_path(channel, "/deletes", &path);
@@ -149,6 +163,7 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
     for (size_t i = 0; i < ARRAY_LEN(filters); i++)
         if (filters[i][1] != NULL)
             client_url_append_query(&path, filters[i][0], filters[i][1]);
+
     int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), "deletes")
                                              : list_newest(ctl, buf_string(&path));
     buf_done(&path);
@@ -161,6 +176,7 @@ int ctl_run_delete_log_list(struct ctl *ctl)
     struct why why = {0};
     if (ctl->words_count == 0)
         return list_deletes(ctl, NULL);
+
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (ctl->flags.has_slot)
@@ -170,7 +186,7 @@ int ctl_run_delete_log_list(struct ctl *ctl)
 
 /* ---- one delete --------------------------------------------------------------------------------- */
 
-/* How many replicas have applied the delete, or with --purged, purged its messages from their files. */
+/* Returns how many replicas have applied the delete, or with --purged, have purged its messages from their files. */
 static size_t count_done(const struct ctl *ctl, const json_t *replicas)
 {
     size_t count = 0;
@@ -182,6 +198,7 @@ static size_t count_done(const struct ctl *ctl, const json_t *replicas)
     return count;
 }
 
+/* Returns the state that the flags ask about, as the API names it. */
 static const char *awaited(const struct ctl *ctl)
 {
     if (ctl->flags.is_confirmed)
@@ -221,12 +238,14 @@ static int show_one_delete(const struct ctl *ctl, const json_t *root)
         const char *reason = json_string_value(json_array_get(json_object_get(replica, "blocked_by"), 0));
         client_table_addf(table, "%s", reason != NULL ? ctl_plain_reason(reason) : "-");
     }
+
     struct buf out = BUF_INIT;
     char text[80];
     buf_printf(&out, "delete %s: %s\n", jtree_get_text(root, "delete_id", "?"),
                describe(ctl, root, text, sizeof(text)));
     client_table_print(table, &out);
     ctl_print_consumers(root, &out);
+
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
     buf_done(&out);
@@ -241,6 +260,7 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     int code = CTL_OK;
     client_line_start(&line, ctl->flags.is_quiet || !ctl->flags.has_wait);
+
     for (bool is_last = !ctl->flags.has_wait;; is_last = clock_mono_ms() >= until_ms) {
         struct buf path = BUF_INIT;
         uint64_t now_ms = clock_mono_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
@@ -250,12 +270,14 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
         if (is_waiting)
             buf_printf(&path, "?wait_for=%s&wait=%llums", awaited(ctl),
                        (unsigned long long)(left_ms < WAIT_STEP_MS ? left_ms + 1 : WAIT_STEP_MS));
+
         json_decref(*ret_root);
         *ret_root = NULL;
         code = ctl_get(ctl, buf_string(&path), ret_root);
         buf_done(&path);
         if (code != CTL_OK || is_last || is_done(ctl, *ret_root))
             break;
+
         char text[160], state[80];
         (void)describe(ctl, *ret_root, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
@@ -264,6 +286,7 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
          * state is shown at once. So set it even with --quiet, which draws nothing. */
         line.is_drawn = true;
     }
+
     if (!line.is_quiet)
         client_line_end(&line);
     return code;
@@ -274,9 +297,11 @@ int ctl_run_delete_log_show(struct ctl *ctl)
     json_t *root = NULL;
     if (ctl->flags.is_purged && ctl->flags.is_confirmed)
         return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
+
     int code = get_delete(ctl, &root);
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : show_one_delete(ctl, root);
+
     bool is_reached = is_done(ctl, root);
     json_decref(root);
     return code == CTL_OK && ctl->flags.has_wait && !is_reached ? CTL_NOT_YET : code;

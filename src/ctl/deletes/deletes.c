@@ -21,10 +21,12 @@ static unsigned forms_used(const struct ctl *ctl)
     return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + flags->is_all;
 }
 
+/* Appends the member "ranges", with the seqs and ranges of the command line. */
 static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why)
 {
     uint64_t start = 0, end = 0;
     enum err err = OK;
+
     jwrite_key(body, "ranges");
     buf_append_string(body, "[");
     for (size_t i = 1; i < ctl->words_count && err == OK; i++) {
@@ -36,6 +38,7 @@ static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why
     return err;
 }
 
+/* Appends the member for --keep, --all or --before. Deleting all messages is the same as keeping none. */
 static void append_number_or_time(const struct ctl *ctl, struct buf *body)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -45,6 +48,7 @@ static void append_number_or_time(const struct ctl *ctl, struct buf *body)
         jwrite_member_text(body, "before", flags->before);
 }
 
+/* Appends the member that selects the messages, in the form that the command line uses. */
 static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
 {
     if (ctl->words_count > 1)
@@ -61,19 +65,23 @@ static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct
     struct why why = {0};
     client_reply_init(&reply);
     ctl_channel_path(channel, "/deletes", &path);
+
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = buf_string(&path),
                                            .content_type = "application/json",
                                            .body = buf_bytes(body),
                                            .may_repeat = true};
+
     int code = ctl_call(ctl, &request, &reply);
     if (code == CTL_OK && client_json_read(buf_bytes(&reply.body), ret_node, &why) != OK)
         code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+
     client_reply_done(&reply);
     buf_done(&path);
     return code;
 }
 
+/* Sends the dry run. Its reply, *ret_node, has the ranges that the command line selects at present. */
 static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jvalue **ret_node)
 {
     struct buf body = BUF_INIT;
@@ -85,6 +93,7 @@ static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jv
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, ",\"dry_run\":true}");
+
     int code = err != OK ? ctl_fail(CTL_USAGE, "%s", why.text) : post(ctl, channel, &body, ret_node);
     buf_done(&body);
     return code;
@@ -95,8 +104,9 @@ static bool selects_seqs(const struct ctl *ctl)
     return ctl->words_count > 1;
 }
 
-/* Deletes the ranges of the dry run. They have only the messages that it has found, so the request also says what the
- * command has asked for. No undo then brings back those that were gone already. */
+/* Deletes the ranges of the dry run. These cover only the messages that the dry run has found. So the request also
+ * repeats what the command line has asked for, and the server records that too. An undo of an earlier delete then
+ * does not bring back messages that this command would have deleted. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_node)
 {
@@ -107,6 +117,7 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
         append_number_or_time(ctl, &body);
     else if (client_json_count(ranges) == 0) /* the channel may be forgotten, and its seqs are unknown */
         jwrite_member_u64(&body, "keep", 0);
+
     if (ctl->flags.reason != NULL)
         jwrite_member_text(&body, "reason", ctl->flags.reason);
     if (ctl->flags.operator_name != NULL)
@@ -114,15 +125,19 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, "}");
+
+    /* The ranges are fixed, so repeating the request cannot delete newer messages. */
     int code = post(ctl, channel, &body, ret_node);
     for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
         usleep(RETRY_MS * 1000);
         code = post(ctl, channel, &body, ret_node);
     }
+
     buf_done(&body);
     return code;
 }
 
+/* Appends a line about the reply to a delete or its dry run. verb is "deleted" or "would delete". */
 static void print_delete(const struct ctl *ctl, const char *verb, const struct jvalue *node, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
@@ -131,12 +146,15 @@ static void print_delete(const struct ctl *ctl, const char *verb, const struct j
     if (client_json_u64(node, "end_seq", 0) != 0)
         buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
                    (unsigned long long)client_json_u64(node, "end_seq", 0));
+
     uint64_t already = client_json_u64(node, "already_deleted_count", 0);
     if (already != 0)
         buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
                    already == 1 ? "was" : "were");
     if (ctl->flags.is_erasing && !client_json_bool(node, "purged_everywhere", true))
         buf_append_string(out, ", purge pending");
+
+    /* A request with very many ranges becomes several deletes. Then the first and the last id are shown. */
     const struct jvalue *ids = client_json_find(node, "delete_ids");
     if (client_json_count(ids) > 1)
         buf_printf(out, ", %s from %.*s", client_plural(client_json_count(ids), "delete").text,
@@ -151,6 +169,7 @@ static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *n
 {
     if (ctl->is_json)
         return ctl_write_json(ctl, node->raw, NULL);
+
     struct buf out = BUF_INIT;
     print_delete(ctl, verb, node, &out);
     int code = ctl_write(buf_bytes(&out));
@@ -177,11 +196,14 @@ int ctl_run_delete(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (forms_used(ctl) != 1)
         return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --keep, --before or --all");
+
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
     bool is_empty = client_json_count(ranges) == 0;
     bool asks_nothing =
         ranges == NULL || (is_empty && selects_seqs(ctl) && client_json_u64(planned, "last_seq", 0) > 0);
+
+    /* A request is sent even if its messages are gone already (see delete_ranges). It then needs no confirmation. */
     if (code == CTL_OK && (ctl->flags.is_dry_run || asks_nothing)) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
@@ -191,6 +213,7 @@ int ctl_run_delete(struct ctl *ctl)
         if (code == CTL_OK)
             code = show_delete(ctl, "deleted", done);
     }
+
     client_json_free(planned);
     client_json_free(done);
     return code;

@@ -2,11 +2,15 @@
 /* The command `erase-drill`, an end-to-end test of erasure on a running cluster. It sends random values, checks that
  * a search of the data directories finds them, erases them, and checks that the search no longer does.
  *
- * The values are: payloads that are deleted with each form of delete request, a payload that is refused, a payload
- * of a blocked user (which no node stores), the names of a user and a channel, and a client_msg_no. The first message is edited twice; its
- * earlier versions must disappear while the other messages still exist. After the deletes, the first message and
- * that of the blocked user are sent again, and then the user and the channel are erased. The last search also looks
- * for hashes of the payloads. */
+ * The values are:
+ * - payloads that are deleted with each form of delete request,
+ * - a payload that is refused,
+ * - a payload of a blocked user, which no node stores,
+ * - the names of a user and a channel, and a client_msg_no.
+ *
+ * The first message is edited twice. Its earlier versions must disappear while the other messages still exist. After
+ * the deletes, the first message and that of the blocked user are sent again, and then the user and the channel are
+ * erased. The last search also looks for hashes of the payloads. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -68,6 +72,7 @@ static int send_to(const struct drill *drill, enum client_method method, const c
     return code;
 }
 
+/* Turns a random value into a name: NAME_BYTES characters of base64url, repeated to fill the value. */
 static void make_name(uint8_t value[PAYLOAD_BYTES])
 {
     struct buf name = BUF_INIT;
@@ -92,6 +97,7 @@ static struct ctl_search *search_for_hashes(const struct drill *drill)
 {
     static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull}; /* the hash keys that nodes use */
     struct buf all = BUF_INIT;
+
     for (size_t i = 0; i < PAYLOADS * ARRAY_LEN(keys); i++) {
         struct bytes payload = bytes_of(drill->values[i / ARRAY_LEN(keys)], PAYLOAD_BYTES);
         struct hash128 hash = hash128_of(payload, keys[i % ARRAY_LEN(keys)]);
@@ -99,6 +105,7 @@ static struct ctl_search *search_for_hashes(const struct drill *drill)
         append_forms(&all, hash.high);
     }
     assert(all.len == PAYLOADS * HASHES_BYTES);
+
     struct ctl_search *search = ctl_search_new(all.data, PAYLOADS, HASHES_BYTES);
     buf_done(&all);
     return search;
@@ -118,11 +125,13 @@ static void append_message(const struct drill *drill, size_t value, struct buf *
 }
 
 /* Sends the values [first, first + count) in one batch, and checks that the server accepts exactly `stored` of them.
- * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED), which is refused. */
+ * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED), which is
+ * refused. */
 static int send_values(const struct drill *drill, size_t first, size_t count, size_t stored, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
+
     buf_append_string(&body, "{\"messages\":[");
     for (size_t i = first; i < first + count; i++) {
         append_message(drill, i, &body);
@@ -130,12 +139,15 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
     }
     append_message(drill, BLOCKED, &body);
     buf_append_string(&body, "]}");
+
     int code = send_to(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
     uint64_t ok = jtree_get_u64(reply, "ok_count", 0);
     *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
+
     if (code == CTL_OK && ok != stored)
         code =
             ctl_fail(CTL_REFUSED, "the server accepted %s instead of %zu", client_plural(ok, "message").text, stored);
+
     json_decref(reply);
     buf_done(&body);
     return code;
@@ -172,18 +184,21 @@ static int search_hashes(const struct drill *drill, const char *dir, struct buf 
 {
     struct ctl_found found = {.place = BUF_INIT};
     int code = search_dir(drill->hashes, dir, &found);
+
     if (code == CTL_OK) {
         buf_printf(out, "%s: hashes of %zu of %d payloads found%s%s\n", dir, found.payloads, PAYLOADS,
                    found.payloads > 0 ? ", the first in " : "", buf_string(&found.place));
         json_object_set_new(json, "hashes", jtree_u64(found.payloads));
     }
+
     if (found.payloads > 0)
         *ret_result = CTL_REFUSED;
     buf_done(&found.place);
     return code;
 }
 
-/* Before the deletes, a node has all values except BLOCKED, which the leader keeps out of the log. */
+/* Returns whether a search has found what it should. Before the deletes, a node has all values except BLOCKED, which
+ * the leader keeps out of the log. Afterwards it has none. */
 static bool is_expected(const struct ctl_found *found, bool is_deleted)
 {
     return is_deleted ? found->payloads == 0 : found->payloads >= VALUES - 1;
@@ -199,6 +214,7 @@ static int search_all(struct drill *drill, bool is_deleted)
     int code = CTL_OK, result = CTL_OK;
     json_t *list = json_array();
     json_object_set_new(drill->json, is_deleted ? "after" : "before", list);
+
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
         while ((code = search_dir(drill->search, dirs->items[i], &found)) == CTL_OK &&
@@ -206,6 +222,7 @@ static int search_all(struct drill *drill, bool is_deleted)
             buf_done(&found.place);
             ctl_sleep_ms(RETRY_MS);
         }
+
         if (code == CTL_OK) {
             print_found(dirs->items[i], &found, &out);
             json_array_append_new(list, found_json(dirs->items[i], &found));
@@ -216,6 +233,7 @@ static int search_all(struct drill *drill, bool is_deleted)
             result = CTL_REFUSED;
         buf_done(&found.place);
     }
+
     int written = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
     buf_done(&out);
     if (code != CTL_OK)
@@ -241,16 +259,19 @@ static int delete_with(struct drill *drill, unsigned form)
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%llu}"},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
         {CLIENT_DELETE, "?erase=true", NULL}};
+
     char body[128] = "";
     json_t *reply = NULL;
     bool has_body = forms[form].body != NULL;
     if (has_body)
         snprintf(body, sizeof(body), forms[form].body, (unsigned long long)drill->newer_ms);
+
     int code = send_to(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
     uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
     if (code == CTL_OK && count != PER_FORM)
         code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %s instead of %d", has_body ? "POST" : "DELETE",
                         forms[form].suffix, body, client_plural(count, "message").text, PER_FORM);
+
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);
@@ -264,6 +285,7 @@ static int wait_until_purged(struct drill *drill)
     struct buf path = BUF_INIT, text = BUF_INIT;
     bool is_purged = false;
     int code = CTL_OK;
+
     buf_printf(&path, "/v1/deletes/%s?wait_for=purged&wait=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
     while (code == CTL_OK && !is_purged && clock_mono_ms() < until_ms) {
         json_t *state = NULL;
@@ -275,9 +297,11 @@ static int wait_until_purged(struct drill *drill)
             jtree_append(&text, replicas);
         json_decref(state);
     }
+
     if (code == CTL_OK && !is_purged)
         code =
             ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->delete_id), buf_string(&text));
+
     uint64_t took_ms = clock_mono_ms() - began_ms;
     buf_clear(&text);
     buf_append_string(&text, "deleted in 8 ways, and purged on all replicas after ");
@@ -287,6 +311,7 @@ static int wait_until_purged(struct drill *drill)
         json_object_set_new(drill->json, "purged_after_ms", jtree_u64(took_ms));
     if (code == CTL_OK && !drill->ctl->is_json)
         code = ctl_write(buf_bytes(&text));
+
     buf_done(&path);
     buf_done(&text);
     return code;
@@ -301,12 +326,14 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     struct buf path = BUF_INIT;
     json_t *certificate = NULL;
     buf_printf(&path, "/v1/%ss/%s/certificate", kind, id);
+
     while (ctl_ask(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
         ctl_sleep_ms(RETRY_MS);
     int code = certificate != NULL
                    ? CTL_OK
                    : ctl_fail(CTL_NOT_YET, "%s %s has no certificate yet: 'lethectl certificate get %s' says why", kind,
                               id, id);
+
     json_decref(certificate);
     buf_done(&path);
     return code;
@@ -319,6 +346,7 @@ static int set_block(const struct drill *drill, bool blocks)
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     int code;
+
     if (blocks) {
         json_t *body = JTREE_OBJECT({"from_uid", jtree_text(drill->blocked_user)}, {"block", json_true()});
         code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
@@ -326,6 +354,7 @@ static int set_block(const struct drill *drill, bool blocks)
         buf_printf(&path, "/v1/blocks/%s", drill->blocked_user);
         code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
     }
+
     json_decref(reply);
     buf_done(&path);
     return code;
@@ -340,14 +369,17 @@ static int erase_user(const struct drill *drill)
     int code = send_values(drill, 0, 1, 1, &sent_ms);
     if (code != CTL_OK)
         return code;
+
     json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
                                 {"forget_channels", json_true()}, {"erase", json_true()});
     code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
     if (code == CTL_OK)
         code = wait_for_certificate(drill, "job", jtree_get_text(reply, "id", ""));
+
     if (code == CTL_OK && !drill->ctl->is_json)
         code = ctl_write(
             bytes_of_string("repeated a message, erased the sender and the channel, and got a certificate\n"));
+
     json_decref(reply);
     return code;
 }
@@ -360,10 +392,12 @@ static int edit_first(struct drill *drill, unsigned version, struct bytes payloa
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
+
     buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
     base64_append(&body, payload);
     buf_append_string(&body, version == 1 ? "\"}" : "\",\"erase\":true}");
     int code = send_to(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
+
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);
@@ -377,6 +411,7 @@ static int expect_gone(const struct drill *drill, const uint8_t *payloads, size_
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
     struct ctl_search *search = ctl_search_new(payloads, count, PAYLOAD_BYTES);
     int code = CTL_OK;
+
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
         code = search_dir(search, dirs->items[i], &found);
@@ -384,10 +419,12 @@ static int expect_gone(const struct drill *drill, const uint8_t *payloads, size_
             code = ctl_fail(CTL_REFUSED, "%s is in %s", what, buf_string(&found.place));
         buf_done(&found.place);
     }
+
     ctl_search_free(search);
     return code;
 }
 
+/* Fails if a data directory still has version 1 or 2 of the first message. */
 static int search_versions(const struct drill *drill)
 {
     uint8_t versions[2][PAYLOAD_BYTES];
@@ -409,6 +446,7 @@ static int erase_versions(struct drill *drill)
         code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
     if (code == CTL_OK)
         code = search_versions(drill);
+
     if (code == CTL_OK)
         json_object_set_new(drill->json, "earlier_versions", jtree_u64(0));
     if (code == CTL_OK && !drill->ctl->is_json)
@@ -416,30 +454,37 @@ static int erase_versions(struct drill *drill)
     return code;
 }
 
+/* Runs the steps of the drill, while drill->blocked_user is blocked. */
 static int run(struct drill *drill)
 {
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
     uint64_t older_ms = 0;
     int code = send_values(drill, 0, OLD_MESSAGES, OLD_MESSAGES, &older_ms);
     ctl_sleep_ms(RETRY_MS); /* the second batch needs a later timestamp, for the delete with `before` */
+
+    /* The second batch ends with the value REFUSED, which is not stored. */
     if (code == CTL_OK)
         code = send_values(drill, OLD_MESSAGES, NEW_MESSAGES + 1, NEW_MESSAGES, &drill->newer_ms);
     if (code == CTL_OK)
         code = edit_first(drill, 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
     if (code != CTL_OK)
         return code;
+
+    /* A search that finds nothing after the deletes proves something only if it finds the values before them. */
     if (search_all(drill, false) != CTL_OK)
         return ctl_fail(CTL_UNPROVEN,
                         "the messages were not found before the delete: name data "
                         "directories of nodes with channel %d/%s",
                         drill->channel.type, drill->id);
+
     code = erase_versions(drill);
     for (unsigned form = 0; form < FORMS && code == CTL_OK; form++)
         code = delete_with(drill, form);
     if (code == CTL_OK)
         code = wait_until_purged(drill);
 
-    /* The last erasure forgets the channel, and so purges its whole slot. That would hide what the deletes have missed. */
+    /* Search before the user is erased. That erasure forgets the channel, and so purges its whole slot, which would
+     * hide what the deletes have missed. */
     if (code == CTL_OK)
         code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");
     if (code == CTL_OK)
@@ -451,6 +496,7 @@ int ctl_run_erase_drill(struct ctl *ctl)
 {
     if (ctl->flags.data_dirs.count == 0)
         return ctl_fail(CTL_USAGE, "name the data directory of a node: --data-dir");
+
     struct drill drill = {.ctl = ctl, .delete_id = BUF_INIT, .json = json_object()};
     drill.values = alloc(VALUES * PAYLOAD_BYTES);
     random_fill(drill.values, VALUES * PAYLOAD_BYTES);
@@ -459,19 +505,25 @@ int ctl_run_erase_drill(struct ctl *ctl)
     make_name(drill.values[CHANNEL]);
     snprintf(drill.id, sizeof(drill.id), "erase-drill-%.*s", NAME_BYTES, (const char *)drill.values[CHANNEL]);
     drill.channel = (struct ctl_channel){.type = 1, .id = drill.id};
+
     drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
     drill.hashes = search_for_hashes(&drill);
+
     uint64_t number;
     random_fill(&number, sizeof(number));
     snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016llx", (unsigned long long)number);
     int code = set_block(&drill, true);
     if (code == CTL_OK) {
         code = run(&drill);
+
+        /* The block is removed even if the drill has failed. */
         int ended = set_block(&drill, false);
         code = code == CTL_OK ? ended : code;
     }
+
     int written = ctl->is_json ? ctl_write_tree(ctl, drill.json, NULL) : CTL_OK;
     code = code == CTL_OK ? written : code;
+
     ctl_search_free(drill.search);
     ctl_search_free(drill.hashes);
     buf_done(&drill.delete_id);

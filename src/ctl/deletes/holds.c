@@ -29,12 +29,14 @@ static void add_row(struct client_table *table, const json_t *hold)
     struct buf filter = BUF_INIT, since = BUF_INIT;
     print_filter(hold, &filter);
     ctl_print_time(jtree_get_u64(hold, "set_at", 0), &since);
+
     ctl_add_text(table, hold, "name");
     client_table_add(table, buf_bytes(&filter));
     client_table_addf(table, "%s", state_of(hold));
     client_table_add(table, buf_bytes(&since));
     ctl_add_value(table, json_object_get(hold, "operator"));
     ctl_add_text(table, hold, "reason");
+
     buf_done(&filter);
     buf_done(&since);
 }
@@ -61,11 +63,13 @@ static int put_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
     int code = ctl_selector(ctl, &body);
     if (code != CTL_OK)
         return code;
+
     json_object_set_new(body, "reason", jtree_text(ctl->flags.reason));
     json_object_set_new(body, "dry_run", json_boolean(is_dry_run));
     return ctl_named_call(ctl, &holds, CLIENT_PUT, body, ret_reply);
 }
 
+/* Appends the channels of a hold, and what they contain. `counts` is the reply to a dry run. */
 static void print_counts(const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
@@ -75,7 +79,8 @@ static void print_counts(const json_t *counts, struct buf *out)
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
 }
 
-/* A hold may be meant for future channels, so it is no error if it covers none. But more often its filter is wrong. */
+/* Warns if a hold covers no message. That is no error, because a hold may be meant for future channels. But more
+ * often its filter is wrong. */
 static void warn_if_empty(const json_t *counts)
 {
     if (jtree_get_u64(counts, "message_count", 0) == 0)
@@ -89,20 +94,22 @@ static int show_dry_run(struct ctl *ctl, const json_t *counts)
     warn_if_empty(counts);
     if (ctl->is_json)
         return ctl_write_tree(ctl, counts, NULL);
+
     buf_append_string(&out, "would hold ");
     print_counts(counts, &out);
     buf_put_u8(&out, '\n');
     return ctl_write_take(&out);
 }
 
-/* Says what a new hold covers, so that a typing error in its filter is noticed. The hold is set first, because counting
- * can take long, and messages could expire meanwhile. */
+/* Prints what a new hold covers, so that a typing error in its filter is noticed. The messages are counted only
+ * after the hold is set, because counting can take long, and messages could expire meanwhile. */
 static int show_set(struct ctl *ctl, const json_t *hold)
 {
     struct buf out = BUF_INIT;
     json_t *counts = NULL;
     if (ctl->is_json)
         return ctl_write_tree(ctl, hold, NULL);
+
     buf_printf(&out, "the hold %s is in force for ", jtree_get_text(hold, "name", "?"));
     if (put_hold(ctl, true, &counts) == CTL_OK) {
         print_counts(counts, &out);
@@ -111,6 +118,7 @@ static int show_set(struct ctl *ctl, const json_t *hold)
         print_filter(hold, &out);
     }
     buf_put_u8(&out, '\n');
+
     json_decref(counts);
     return ctl_write_take(&out);
 }
@@ -120,6 +128,7 @@ int ctl_run_hold_set(struct ctl *ctl)
     json_t *reply = NULL;
     if (ctl->flags.reason == NULL)
         return ctl_fail(CTL_USAGE, "give --reason, which says why the messages must be kept");
+
     int code = put_hold(ctl, ctl->flags.is_dry_run, &reply);
     if (code == CTL_OK)
         code = ctl->flags.is_dry_run ? show_dry_run(ctl, reply) : show_set(ctl, reply);
@@ -163,6 +172,7 @@ static int preview_lift(struct ctl *ctl)
     } else {
         code = ctl_confirm(ctl, buf_string(&text), "Lift the hold, and delete them permanently?");
     }
+
     buf_done(&text);
     json_decref(counts);
     return code;
@@ -172,6 +182,7 @@ int ctl_run_hold_lift(struct ctl *ctl)
 {
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)
         return ctl_fail(CTL_USAGE, "give --reason, which says why the hold may end");
+
     int code = ctl->flags.is_dry_run || !ctl->flags.is_yes ? preview_lift(ctl) : CTL_OK;
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
@@ -181,6 +192,7 @@ int ctl_run_hold_lift(struct ctl *ctl)
     if (code == CTL_UNKNOWN)
         ctl_fail(code,
                  "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
+
     if (code == CTL_OK && ctl->is_json)
         code = ctl_write_tree(ctl, hold, NULL);
     else if (code == CTL_OK)

@@ -10,6 +10,7 @@ static int show(const struct ctl *ctl, const struct ctl_named *kind, const json_
     const json_t *list = json_object_get(root, kind->list);
     if (ctl->is_json)
         return ctl_write_tree(ctl, root, list != NULL ? kind->list : NULL);
+
     struct client_table *table = client_table_new(kind->heads, kind->heads_count);
     struct buf out = BUF_INIT;
     JTREE_EACH (item, list)
@@ -18,6 +19,7 @@ static int show(const struct ctl *ctl, const struct ctl_named *kind, const json_
         kind->add_row(table, root);
     client_table_print(table, &out);
     client_table_free(table);
+
     if (list == NULL && kind->print_details != NULL)
         kind->print_details(root, &out);
     return ctl_write_take(&out);
@@ -29,6 +31,7 @@ int ctl_named_call(struct ctl *ctl, const struct ctl_named *kind, enum client_me
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s/", kind->path);
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
+
     int code = method == CLIENT_GET ? ctl_get(ctl, buf_string(&path), ret_root)
                                     : ctl_send(ctl, method, buf_string(&path), body, NULL, ret_root);
     if (code == CTL_UNKNOWN && kind->if_unknown != NULL)

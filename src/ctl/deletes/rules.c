@@ -31,6 +31,7 @@ static json_t *if_given(const char *text)
     return text == NULL ? NULL : jtree_text(text);
 }
 
+/* Builds the body of a request that sets the rule that the flags describe. */
 static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
 {
     return JTREE_OBJECT({"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
@@ -50,18 +51,21 @@ static int judge_counts(struct ctl *ctl, const json_t *counts, const char *quest
              held = jtree_get_u64(counts, "held_message_count", 0);
     struct buf text = BUF_INIT;
     int code = CTL_OK;
+
     buf_printf(&text, "would delete %s", client_plural(messages, "message").text);
     if (json_object_get(counts, "channel_count") != NULL)
         buf_printf(&text, " in %s", client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text);
     buf_append_string(&text, " now");
     if (held > 0)
         buf_printf(&text, ", and %s when a legal hold is lifted", client_plural(held, "message").text);
+
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
     } else if (messages > 0 || held > 0) {
         code = ctl_confirm(ctl, buf_string(&text), question);
     }
+
     buf_done(&text);
     return code;
 }
@@ -78,6 +82,7 @@ int ctl_run_retention_set(struct ctl *ctl)
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
+
     return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, false));
 }
 
@@ -89,6 +94,7 @@ static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool i
                                 {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
                                 {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
                                 {"dry_run", is_dry_run ? json_true() : NULL});
+
     ctl_channel_path(channel, "/retention", &path);
     int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, NULL, ret_reply);
     buf_done(&path);
@@ -103,6 +109,7 @@ int ctl_run_retention_limit(struct ctl *ctl)
     int code = CTL_OK;
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
+
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
         code = put_limits(ctl, &channel, true, &counts);
         if (code == CTL_OK)
@@ -111,6 +118,7 @@ int ctl_run_retention_limit(struct ctl *ctl)
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
+
     code = put_limits(ctl, &channel, false, &limits);
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, limits, NULL) : ctl_write(bytes_of_string("limits set\n"));

@@ -36,6 +36,7 @@ static uint64_t load(const uint8_t *at)
     return bytes;
 }
 
+/* Returns the number of a piece's bit in the filter. */
 static uint32_t hash(uint64_t bytes)
 {
     return (uint32_t)(bytes * 0x9e3779b97f4a7c15ull >> (64 - FILTER_BITS));
@@ -57,6 +58,7 @@ struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t 
     search->filter = alloc_zero((1 << FILTER_BITS) / 8);
     search->is_found = alloc_array(count, sizeof(*search->is_found));
     search->part = alloc(PART_BYTES);
+
     for (size_t i = 0; i < search->count; i++) {
         uint64_t bytes = load(payloads + i * PIECE_BYTES);
         search->pieces[i] = (struct piece){bytes, i * PIECE_BYTES / len};
@@ -75,6 +77,8 @@ void ctl_search_free(struct ctl_search *search)
     free(search);
 }
 
+/* Compares every offset of the first len bytes of search->part with the pieces, and adds the matches to *ret. These
+ * bytes were read from `path` at `offset`. */
 static void search_block(struct ctl_search *search, const char *path, uint64_t offset, size_t len,
                          struct ctl_found *ret)
 {
@@ -83,10 +87,12 @@ static void search_block(struct ctl_search *search, const char *path, uint64_t o
         uint32_t bit = hash(wanted.bytes);
         if ((search->filter[bit / 8] >> bit % 8 & 1) == 0)
             continue;
+
         const struct piece *piece =
             bsearch(&wanted, search->pieces, search->count, sizeof(*search->pieces), compare_pieces);
         if (piece == NULL)
             continue;
+
         if (ret->place.len == 0)
             buf_printf(&ret->place, "%s at byte %llu", path, (unsigned long long)(offset + i));
         ret->payloads += !search->is_found[piece->payload];
@@ -101,7 +107,8 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
     uint64_t offset = 0;
     enum err err = file_open(path, O_RDONLY, 0, &fd, why);
     if (err != OK)
-        return err == ERR_NOT_FOUND ? OK : err;
+        return err == ERR_NOT_FOUND ? OK : err; /* a running node may have removed the file since it was listed */
+
     do { /* consecutive reads overlap, so that a piece on their boundary is found */
         err = file_pread(fd, search->part, PART_BYTES, offset, &len, why);
         if (err == OK)
@@ -109,6 +116,7 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
         ret->bytes += len == PART_BYTES ? len - PIECE_BYTES + 1 : len;
         offset += PART_BYTES - PIECE_BYTES + 1;
     } while (err == OK && len == PART_BYTES);
+
     ret->files++;
     close(fd);
     return err;
@@ -121,6 +129,7 @@ enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_f
     enum err err = OK;
     *ret = (struct ctl_found){.place = BUF_INIT};
     memset(search->is_found, 0, search->payloads);
+
     for (const FTSENT *entry = NULL; err == OK && (entry = fts_read(tree)) != NULL;) {
         bool is_gone = entry->fts_errno == ENOENT && entry->fts_level > 0;
         if (entry->fts_info == FTS_F)
@@ -128,6 +137,7 @@ enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_f
         else if ((entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR || entry->fts_info == FTS_NS) && !is_gone)
             err = why_set(why, ERR_IO, "cannot read '%s': %s", entry->fts_path, strerror(entry->fts_errno));
     }
+
     fts_close(tree);
     return err;
 }

@@ -52,17 +52,20 @@ static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf
     print_examples(counts, out);
 }
 
-/* Appends a line about what a legal hold keeps, if anything. A dry run does not count that among what it would delete. */
+/* Appends a line about what a legal hold keeps, if anything. A count includes these messages in its total, but the
+ * dry run of a delete does not. */
 static void print_held(const json_t *counts, struct buf *out)
 {
     uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
     uint64_t channels = jtree_get_u64(counts, "held_empty_channel_count", 0);
     if (messages == 0 && channels == 0)
         return;
+
     if (!jtree_get_bool(counts, "dry_run", false)) {
         buf_printf(out, "\nA legal hold keeps %llu of them.", (unsigned long long)messages);
         return;
     }
+
     if (messages > 0)
         buf_printf(out, "\nA legal hold keeps %s more", client_plural(messages, "message").text);
     else
@@ -77,6 +80,7 @@ int ctl_run_user_unblock(struct ctl *ctl)
     buf_append_string(&path, "/v1/blocks/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
     int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &user);
+
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, user, NULL);
     } else if (code == CTL_OK) {
@@ -85,6 +89,7 @@ int ctl_run_user_unblock(struct ctl *ctl)
         buf_append_string(&out, " are accepted\n");
         code = ctl_write(buf_bytes(&out));
     }
+
     json_decref(user);
     buf_done(&path);
     buf_done(&out);
@@ -93,22 +98,26 @@ int ctl_run_user_unblock(struct ctl *ctl)
 
 /* ---- selectors --------------------------------------------------------------------------------- */
 
+/* Prints the reply to a count or a dry run. verb begins the line. */
 static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 {
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         return ctl_write_tree(ctl, counts, NULL);
+
     buf_append_string(&out, verb);
     print_counts(ctl, counts, &out);
     if (jtree_get_bool(counts, "blocked", false))
         buf_append_string(&out, "; new messages are refused");
     print_held(counts, &out);
     buf_put_u8(&out, '\n');
+
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
 }
 
+/* Describes what the job would do, from `counts`, the reply to its dry run, and asks for confirmation. */
 static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
 {
     struct buf text = BUF_INIT;
@@ -122,6 +131,7 @@ static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, cons
             &text, "\nSelected channels that are then empty are removed, with their names and retention limits.");
     buf_append_string(&text, "\nThe job also deletes them on nodes that are down, when these return. "
                              "Until then, it waits.");
+
     int code = ctl_confirm(ctl, buf_string(&text), question);
     buf_done(&text);
     return code;
@@ -132,12 +142,14 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, NULL);
+
     buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     print_sender(ctl, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
                "lethectl certificate get %s\n",
                jtree_get_text(job, "id", "?"));
+
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
@@ -187,6 +199,7 @@ static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
     json_t *counts = NULL;
     if (flags->is_yes && !flags->is_dry_run)
         return CTL_OK;
+
     int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(flags, selector, "dry_run"), NULL, &counts);
     if (code == CTL_OK)
         code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm(ctl, verb, counts, question);
@@ -200,6 +213,7 @@ int ctl_run_messages_delete(struct ctl *ctl)
     int code = ctl_selector(ctl, &selector);
     if (code == CTL_OK)
         code = preview(ctl, selector, false);
+
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, NULL), &job);
         if (code == CTL_UNKNOWN)
@@ -207,6 +221,7 @@ int ctl_run_messages_delete(struct ctl *ctl)
     }
     if (code == CTL_OK && job != NULL)
         code = show_deleted(ctl, job);
+
     json_decref(selector);
     json_decref(job);
     return code;
@@ -216,9 +231,11 @@ int ctl_run_messages_delete(struct ctl *ctl)
 
 enum { ERASE_POLL_MS = 2000, ERASE_PAUSE_MS = 50 };
 
-/* A job keeps the user and channel names of its selector only as a salted hash. Generates that salt, and saves it
- * beside the certificate, in FILE.salt. This must happen before the job starts: the server derives the job's id from
- * the request and the salt, so a repeated command resumes the same job. */
+/* Generates a salt, and saves it beside the certificate, in FILE.salt. A job keeps the user and channel names of its
+ * selector only as a hash with this salt.
+ *
+ * The salt must be saved before the job starts. The server derives the job's id from the request and the salt, so a
+ * repeated command resumes the same job. */
 static int save_salt(const char *file, struct buf *salt)
 {
     char text[CERTIFICATE_SALT_DIGITS + 1];
@@ -226,9 +243,11 @@ static int save_salt(const char *file, struct buf *salt)
     struct why why = {.text = ""};
     certificate_make_salt(text);
     buf_append_string(salt, text);
+
     buf_printf(&path, "%s" CTL_SALT_SUFFIX, file);
     buf_printf(&line, "%s\n", text);
     enum err err = file_write_atomic(buf_string(&path), buf_bytes(&line), 0600, &why);
+
     buf_done(&path);
     buf_done(&line);
     return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
@@ -243,6 +262,7 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
     bool is_late = false;
     client_line_start(&line, ctl->flags.is_quiet);
     client_line_set(&line, "purging", "the messages are deleted; the nodes remove them from their files");
+
     while (!is_late && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
@@ -252,16 +272,20 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
         }
         buf_done(&text);
         json_decref(problem);
+
         ctl_sleep_ms(ERASE_PAUSE_MS);
         is_late = until_ms != 0 && clock_mono_ms() >= until_ms;
     }
     client_line_end(&line);
+
     if (is_late)
         return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
+
     /* After an error, repeat the request with ctl_call, only so that it prints the error and chooses the exit code. */
     return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply);
 }
 
+/* Waits for the certificate of the job at job_path, and writes it to --file. */
 static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t until_ms)
 {
     struct buf path = BUF_INIT;
@@ -270,16 +294,18 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     client_reply_init(&reply);
     buf_append_bytes(&path, job_path);
     buf_printf(&path, "/certificate?wait=%dms", ERASE_POLL_MS);
+
     int code = wait_for_certificate(ctl, buf_string(&path), until_ms, &reply);
     if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
+
     client_reply_done(&reply);
     buf_done(&path);
     return code;
 }
 
-/* Ends an erasure that a legal hold has kept from finishing. Removes its salt file: no certificate needs that salt, and
- * the same command must begin a new job after the hold. */
+/* Ends an erasure that a legal hold has kept from finishing. Its salt file is removed: no certificate needs that
+ * salt, and the same command must begin a new job after the hold is lifted. */
 static void end_held(const struct ctl *ctl, const json_t *job)
 {
     struct buf path = BUF_INIT;
@@ -291,6 +317,7 @@ static void end_held(const struct ctl *ctl, const json_t *job)
     buf_done(&path);
 }
 
+/* Starts or resumes the job, follows it to its end, and saves its certificate. */
 static int erase(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
@@ -298,20 +325,26 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
     struct buf job_path = BUF_INIT;
     json_t *body = delete_body(&ctl->flags, selector, "erase"), *begun = NULL, *job = NULL;
     json_object_set_new(body, "salt", jtree_text(salt));
+
     int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &begun);
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &job);
+
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
     else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
         end_held(ctl, job);
     else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
+
+    /* Repeating the command continues a job that has started, or may have. That includes a job that is done, but
+     * whose certificate is not saved. It does not help if the job has ended in another way. */
     bool may_continue =
         job == NULL ? begun != NULL || code == CTL_UNKNOWN : strcmp(jtree_get_text(job, "state", ""), "done") == 0;
     if (code != CTL_OK && may_continue)
         code = ctl_fail(begun != NULL && code != CTL_LOCAL ? CTL_NOT_YET : code,
                         "repeat this command to continue the erasure");
+
     json_decref(begun);
     json_decref(job);
     buf_done(&job_path);
@@ -332,6 +365,7 @@ static void report_newer(struct ctl *ctl, json_t *selector)
         ctl_fail(CTL_OK, "these came after the job began, and remain: %s", buf_string(&text));
         ctl_fail(CTL_OK, "to erase them too, repeat the command with another --file");
     }
+
     json_decref(counts);
     buf_done(&text);
 }
@@ -343,6 +377,7 @@ static int check_erase_flags(const struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "give USER or --from-uid, not both");
     if (flags->is_dry_run)
         return CTL_OK;
+
     if (flags->file == NULL)
         return ctl_fail(CTL_USAGE,
                         "give --file, the file for the certificate; its salt is saved beside it, so it cannot be -");
@@ -363,20 +398,25 @@ int ctl_run_erase(struct ctl *ctl)
     int code = check_erase_flags(ctl);
     if (ctl->words_count > 0)
         ctl->flags.from_uid = ctl->words[0];
+
     if (code == CTL_OK)
         code = ctl_selector(ctl, &selector);
     if (code == CTL_OK)
         code = ctl_read_keys(ctl, &keys);
     if (code == CTL_OK && file != NULL)
         code = ctl_read_salt(file, &salt);
+
+    /* A salt file shows that an earlier run of the command may have started the job. */
     bool may_continue = salt.len > 0;
     if (code == CTL_OK && may_continue)
         ctl_fail(CTL_OK,
                  "%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure, "
                  "which keeps the messages that came after it began",
                  file);
+
     if (code == CTL_OK)
         code = preview(ctl, selector, may_continue);
+
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = may_continue ? CTL_OK : save_salt(file, &salt);
         if (code == CTL_OK)
@@ -389,6 +429,7 @@ int ctl_run_erase(struct ctl *ctl)
         if (code == CTL_OK)
             report_newer(ctl, selector);
     }
+
     json_decref(selector);
     buf_done(&salt);
     buf_done(&keys);

@@ -7,6 +7,7 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
+/* Starts a new line with a label, padded so that the values of all lines are aligned. */
 static void begin_line(const char *label, struct buf *out)
 {
     buf_printf(out, "\n%-13s", label);
@@ -36,11 +37,13 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     buf_append_string(out, " erased from all nodes");
 }
 
+/* Appends the lines that describe a single delete or edit. */
 static void print_delete(const struct msg_delete_record *record, struct buf *out)
 {
     begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
     client_append_plain(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
+
     begin_line("What:", out);
     if (delete_is_edit(&record->origin))
         buf_printf(out, "versions up to %llu of 1 message", (unsigned long long)record->origin.replaced_version);
@@ -48,16 +51,19 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
         buf_append_string(out, client_plural(record->deleted_count, "message").text);
     if (record->already_deleted > 0)
         buf_printf(out, ", and %s deleted before or never used", client_plural(record->already_deleted, "seq").text);
+
     if (record->ranges_count > 0)
         buf_append_string(out, "; seq");
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         buf_append_string(out, " ");
         ctl_print_range(record->ranges[i].start, record->ranges[i].end, out);
     }
+
     begin_line("Delete:", out);
     buf_printf(out, "%u-%llu", record->slot, (unsigned long long)record->log_index);
 }
 
+/* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `named`. */
 static void print_users(const struct certificate_job *job, const struct selection *named, struct buf *out)
 {
     begin_line("Whose:", out);
@@ -74,12 +80,15 @@ static void print_users(const struct certificate_job *job, const struct selectio
     }
 }
 
+/* Appends which channels the job has covered. `selection->withheld` says which names were left out of the
+ * certificate. Those can only come from `named`. */
 static void print_channels(const struct selection *selection, const struct selection *named, struct buf *out)
 {
     const struct selection *known = named == NULL ? selection : named;
     bool has_id = selection->withheld & SELECTION_CHANNEL_ID;
     bool has_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
     struct bytes name = has_id ? known->channel_id : known->channel_prefix;
+
     begin_line("Where:", out);
     buf_append_string(out, "all channels");
     if (type_filter_is_set(selection->channel_type))
@@ -98,6 +107,7 @@ static void print_job(const struct certificate *certificate, const struct select
     struct certificate_total total = certificate_sum(certificate);
     uint64_t before_ms = job->selection.before_ms;
     print_users(job, named, out);
+
     begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
     buf_append_string(out, ": all that were stored before the job began at ");
@@ -106,11 +116,13 @@ static void print_job(const struct certificate *certificate, const struct select
         buf_append_string(out, ", and that have a timestamp before ");
         print_time(before_ms, out);
     }
+
     print_channels(&job->selection, named, out);
     begin_line("Job:", out);
     client_append_plain(job->id, out);
 }
 
+/* Appends a line with a label and a text that the client may have left empty. */
 static void print_given(const char *label, struct bytes text, struct buf *out)
 {
     begin_line(label, out);
@@ -131,6 +143,7 @@ void summary_append_consumers(const struct certificate *certificate, struct buf 
 {
     if (certificate->are_consumers_unknown || certificate->consumers_confirmed + certificate->consumers_pending > 0)
         buf_printf(out, "\nOnly node %llu states this:\n", (unsigned long long)certificate->issuer);
+
     if (certificate->are_consumers_unknown)
         buf_append_string(
             out, "- Consumers may have copies. The issuer could not tell whether they have confirmed the delete.\n");
@@ -147,17 +160,21 @@ void summary_append(const struct certificate *certificate, const struct selectio
     const struct certificate_statement *first = &certificate->parts[0].statement;
     const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
     struct certificate_total total = certificate_sum(certificate);
+
     if (first->job == NULL)
         print_delete(first->record, out);
     else
         print_job(certificate, named, out);
+
     print_given("Asked by:", origin->operator_name, out);
     print_given("Reason:", origin->reason, out);
+
     begin_line("Deleted:", out);
     print_time(certificate_deleted_ms(certificate), out);
     begin_line("Gone by:", out);
     print_time(total.purged_ms, out);
     buf_printf(out, ", from the files of %s", client_plural(total.nodes, "node").text);
+
     print_remains(certificate, out);
 }
 
@@ -166,11 +183,13 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
     static const char *const heads[] = {">NODE", "BUILD", "KEY", "SLOTS"};
     const struct certificate_statement *first = &certificate->parts[0].statement;
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+
     buf_append_string(out, "\ncluster ");
     client_append_plain(bytes_of_string(first->cluster), out);
     buf_put_u8(out, '\n');
     for (uint32_t i = 0; i < first->removed_count; i++)
         buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
+
     for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;
          part++) {
         char key[CERTIFICATE_KEY_TEXT_SIZE];
@@ -178,12 +197,14 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
         certificate_key_format(part->public_key, key);
         for (uint32_t k = 0; k < part->statement.slots_count; k++)
             buf_printf(&slots, "%s%u", k == 0 ? "" : ",", part->statement.slots[k].slot);
+
         ctl_add_number(table, part->statement.node);
         client_table_addf(table, "%s", part->statement.build);
         client_table_addf(table, "%s", key);
         client_table_add(table, buf_bytes(&slots));
         buf_done(&slots);
     }
+
     client_table_print(table, out);
     client_table_free(table);
 }
