@@ -9,6 +9,7 @@ static int show_alarms(const json_t *alarms)
     static const char *const heads[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};
     if (json_array_size(alarms) == 0)
         return ctl_write(bytes_of_string("no alarms\n"));
+
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (alarm, alarms) {
         struct buf since = BUF_INIT;
@@ -31,12 +32,14 @@ int ctl_run_alarm_list(struct ctl *ctl)
     int code = ctl_get(ctl, "/v1/alarms", &root), written = CTL_OK;
     if (code != CTL_OK)
         return code;
+
     code = ctl_check_reached(root);
     const json_t *alarms = json_object_get(root, "alarms");
     bool has_alarms = json_array_size(alarms) > 0;
     if (code == CTL_OK || has_alarms || ctl->is_json) /* "no alarms" is only true if all nodes have answered */
         written = ctl->is_json ? ctl_write_tree(ctl, root, "alarms") : show_alarms(alarms);
     json_decref(root);
+
     if (written != CTL_OK)
         return written;
     return has_alarms ? CTL_REFUSED : code;
@@ -46,13 +49,16 @@ int ctl_run_alarm_clear(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, text = BUF_INIT;
     json_t *root = NULL;
+
     buf_append_string(&path, "/v1/alarms/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
     buf_append_string(&path, ":clear");
     buf_printf(&text, "%s cleared\n", ctl->words[0]);
+
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), NULL, &root);
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : ctl_write(buf_bytes(&text));
+
     json_decref(root);
     buf_done(&path);
     buf_done(&text);

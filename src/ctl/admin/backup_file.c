@@ -42,6 +42,7 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         return ctl_write_tree(ctl, manifest, NULL);
+
     buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
     client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
@@ -60,6 +61,7 @@ int manifest_write(const json_t *manifest, const char *path)
     struct why why = {0};
     jtree_append(&text, manifest);
     buf_put_u8(&text, '\n');
+
     if (strcmp(path, "-") == 0)
         return ctl_write_take(&text);
     enum err err = file_write_atomic(path, buf_bytes(&text), 0600, &why);
@@ -74,7 +76,7 @@ uint64_t manifest_index(const json_t *manifest, uint32_t slot)
 
 /* ---- reading a backup ------------------------------------------------------------------------------ */
 
-/* Checks the content of a frame. *catalog is that of the current slot. */
+/* Checks the content of a frame. *catalog checks the rows of the current slot, and is replaced when a slot begins. */
 static enum err check_frame(struct snapshot_reader *reader, const struct snapshot_frame *frame,
                             struct msg_catalog **catalog, struct why *why)
 {
@@ -87,16 +89,18 @@ static enum err check_frame(struct snapshot_reader *reader, const struct snapsho
         *catalog = msg_catalog_new(snapshot_scope_of(head));
         return snapshot_check_level(head, wire_feature_level(), why);
     }
+
     enum err err = snapshot_rows(reader, frame, &rows, why);
     return err == OK ? msg_catalog_add(*catalog, rows, why) : err;
 }
 
-/* Reads a whole backup, and returns its manifest. Without checks_rows, it checks only the frames. */
+/* Reads a whole backup, and sets *ret to its manifest. Without checks_rows, it checks only the frames. */
 static int read_backup(const char *path, bool checks_rows, json_t **ret)
 {
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+
     struct snapshot_reader *reader = snapshot_reader_new();
     const struct snapshot_state *state = snapshot_reader_state(reader);
     struct msg_catalog *catalog = NULL;
@@ -104,6 +108,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     struct why why = {0};
     json_t *indexes = json_array();
     enum err err = OK;
+
     while (err == OK && (err = snapshot_read(reader, fd, &frame, &why)) == OK && frame.kind != SNAPSHOT_NO_FRAME) {
         if (checks_rows)
             err = check_frame(reader, &frame, &catalog, &why);
@@ -112,6 +117,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     }
     if (err == OK)
         *ret = manifest_new(state, indexes);
+
     json_decref(indexes);
     msg_catalog_free(catalog);
     snapshot_reader_free(reader);
@@ -119,11 +125,13 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
 }
 
+/* Returns whether a manifest has a cluster id of hex digits, and a log index for each slot. */
 static bool is_valid(const json_t *manifest)
 {
     const char *identity = jtree_get_text(manifest, "cluster_id", "");
     if (identity[0] == '\0' || identity[strspn(identity, "0123456789abcdef")] != '\0')
         return false;
+
     const json_t *indexes = json_object_get(manifest, "log_indexes");
     JTREE_EACH (index, indexes)
         if (!json_is_integer(index) || json_integer_value(index) < 0)
@@ -133,6 +141,7 @@ static bool is_valid(const json_t *manifest)
 
 int manifest_read(const char *path, json_t **ret)
 {
+    /* A manifest is small and begins with a brace. Any other file is read as a backup. */
     struct buf text = BUF_INIT;
     bool is_json = file_read(path, MANIFEST_MAX_BYTES, &text, NULL) == OK && text.len > 0 && text.data[0] == '{';
     int code = is_json ? CTL_OK : read_backup(path, false, ret);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The manifest of a backup: a JSON object that describes it. `backup verify -o json` prints it too. It has the log index
- * of each slot, which is all that a differential backup needs of its full backup, and no name or message.
+/* The manifest of a backup is a JSON object that describes it. `backup verify -o json` prints it too. It has the log
+ * index of each slot, which is all that a differential backup needs of its full backup. It has no message, and no
+ * name of a user or channel.
  * Functions that return an int print their error, and return an exit code. */
 #ifndef CTL_ADMIN_BACKUP_FILE_H
 #define CTL_ADMIN_BACKUP_FILE_H
@@ -10,7 +11,8 @@
 
 const char *backup_kind(const struct snapshot_head *head); /* "full" or "differential" */
 
-/* state: of a reader that has accepted a whole backup. indexes: borrowed. The caller owns the result. */
+/* Builds a manifest, which the caller owns. `state` is that of a reader that has accepted a whole backup. `indexes`
+ * is a JSON array with the log index of each slot, and is borrowed. */
 json_t *manifest_new(const struct snapshot_state *state, json_t *indexes);
 bool manifest_is_full(const json_t *manifest);
 int manifest_show(const struct ctl *ctl, const json_t *manifest);
@@ -18,6 +20,8 @@ int manifest_write(const json_t *manifest, const char *path); /* path may be "-"
 /* Reads the manifest of a backup from its own file, or from that backup. The caller owns *ret, also after an error. */
 int manifest_read(const char *path, json_t **ret);
 int manifest_read_full(const char *path, json_t **ret); /* the same, but refuses a differential backup */
+
+/* Returns the log index of a slot in the backup. */
 uint64_t manifest_index(const json_t *manifest, uint32_t slot);
 
 #endif

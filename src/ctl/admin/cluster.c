@@ -2,6 +2,7 @@
 /* The commands `node list`, `slot list` and `leader transfer`. */
 #include "ctl/common/show.h"
 
+/* Gets `path`, and shows the member `list` of the reply as a table with these columns, or as JSON. */
 static int show_list(struct ctl *ctl, const char *path, const char *list, const struct ctl_column *columns,
                      size_t count)
 {
@@ -46,11 +47,13 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     uint64_t slot = 0;
     if (ctl_parse_slot(ctl->words[0], &slot) != CTL_OK)
         return CTL_USAGE;
+
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%llu:transfer-leader", (unsigned long long)slot);
     json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, NULL, &root);
+
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, NULL);
     } else if (code == CTL_OK) {
@@ -64,6 +67,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
             buf_append_string(&out, "another node leads\n");
         code = ctl_write(buf_bytes(&out));
     }
+
     json_decref(root);
     buf_done(&path);
     buf_done(&out);

@@ -31,6 +31,7 @@ static int show_compacted_totals(const json_t *items)
     struct map *nodes = map_new(); /* the keys are the nodes that have removed entries */
     struct buf skipped = BUF_INIT, out = BUF_INIT;
     uint64_t entries = 0;
+
     JTREE_EACH (item, items) {
         uint64_t node = jtree_get_u64(item, "node", 0);
         const char *reason = jtree_get_text(item, "skipped_reason", NULL);
@@ -40,12 +41,14 @@ static int show_compacted_totals(const json_t *items)
         if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
             ctl_list_node_reason(node, reason, &skipped);
     }
+
     buf_printf(&out, "removed %s from the Raft logs", client_plural(entries, "entry").text);
     if (entries > 0)
         buf_printf(&out, " of %s", client_plural(map_count(nodes), "node").text);
     if (skipped.len > 0)
         buf_printf(&out, "; skipped logs of %s", buf_string(&skipped));
     buf_append_string(&out, "\n");
+
     map_free(nodes, NULL);
     buf_done(&skipped);
     return ctl_write_take(&out);
@@ -57,6 +60,7 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
     const json_t *items = json_object_get(root, "items");
     if (!ctl->flags.is_wide && !ctl->flags.has_slot)
         return show_compacted_totals(items);
+
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (item, items) {
         ctl_add_u64(table, item, "slot");
@@ -66,6 +70,7 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
         ctl_add_u64(table, item, "applied_index");
         client_table_addf(table, "%s", ctl_plain_reason(jtree_get_text(item, "skipped_reason", "-")));
     }
+
     struct buf out = BUF_INIT;
     client_table_print(table, &out);
     client_table_free(table);
@@ -79,14 +84,17 @@ static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
     json_t *root = NULL;
     int code = ctl_send(ctl, CLIENT_POST, path, body, NULL, &root);
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
+
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, list) : show(ctl, root);
     if (code == CTL_OK)
         code = print_failed(root);
+
     json_decref(root);
     return code;
 }
 
+/* Checks that exactly one of --slot and --all is given. */
 static int check_scope(const struct ctl *ctl)
 {
     if (ctl->flags.has_slot == ctl->flags.is_all)
@@ -100,11 +108,13 @@ int ctl_run_raft_log_compact(struct ctl *ctl)
     int code = check_scope(ctl);
     if (code == CTL_OK && flags->has_through_index && !flags->has_slot)
         code = ctl_fail(CTL_USAGE, "--through-index needs --slot: each slot has its own log");
+
     if (code == CTL_OK)
         code = ctl_confirm(ctl,
                            "This deletes Raft log entries that the configured retention would keep. "
                            "A node that is down\nand misses them needs a copy of the data when it returns.",
                            "Delete them?");
+
     if (code == CTL_OK) {
         json_t *body =
             JTREE_OBJECT({"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL}, {"keep", jtree_u64(flags->keep)},
@@ -121,7 +131,10 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     bool shows_all = ctl->flags.is_wide || ctl->flags.has_slot;
     size_t idle = 0, held = 0;
+
     JTREE_EACH (item, items) {
+        /* A slot is held if a member has not applied its old records yet. Otherwise it is idle if its floor has not
+         * moved. The floor is the log index up to which records may have been removed. */
         const json_t *held_by = json_object_get(item, "held_by");
         bool is_held = json_array_size(held_by) > 0;
         bool is_idle = !is_held && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
@@ -129,11 +142,13 @@ static int show_collected(struct ctl *ctl, const json_t *root)
         idle += is_idle;
         if (is_idle && !shows_all)
             continue;
+
         ctl_add_u64(table, item, "slot");
         ctl_add_u64(table, item, "removed_count");
         ctl_add_u64(table, item, "floor_after");
         ctl_add_value(table, held_by);
     }
+
     struct buf out = BUF_INIT;
     if (shows_all || idle < json_array_size(items))
         client_table_print(table, &out);
@@ -147,12 +162,14 @@ int ctl_run_delete_log_collect(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
     int code = check_scope(ctl);
+
     if (code == CTL_OK && flags->is_forced)
         code = ctl_confirm(ctl,
                            "This deletes records of the delete log regardless of their age. A "
                            "replica that is down and misses\nsome of them needs a full copy when it "
                            "returns.",
                            "Delete them?");
+
     if (code == CTL_OK) {
         json_t *body = JTREE_OBJECT({"force_floor", json_boolean(flags->is_forced)},
                                     {"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL});
@@ -182,12 +199,14 @@ int ctl_run_full_sync(struct ctl *ctl)
         code = ctl_find_node(ctl, ctl->words[1], &node);
     if (code != CTL_OK)
         return code;
+
     code = ctl_confirm(ctl,
                        "This deletes the node's replica of the slot and copies the leader's. "
                        "Until it is complete, the node does\nnot serve reads of the slot.",
                        "Replace the replica?");
     if (code != CTL_OK)
         return code;
+
     snprintf(path, sizeof(path), "/v1/admin/slots/%llu:full-sync", (unsigned long long)slot);
     return post_and_show(ctl, path, JTREE_OBJECT({"node", jtree_u64(node)}), show_full_sync);
 }

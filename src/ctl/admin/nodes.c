@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change of
- * nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and shows
- * the progress of its job. */
+/* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change
+ * of nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and
+ * shows the progress of its job. */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -32,17 +32,20 @@ static int parse_member(const char *text, char ret_name[NAME_SIZE], const char *
         strlen(text) > ADDRESS_MAX_BYTES)
         return ctl_fail(CTL_USAGE, "'%s' is not [NAME@]HOST:PORT, as in host4:11110, with the port of cluster.listen",
                         text);
+
     return name_split_member(text, ret_name, ret_address, &why) == OK ? CTL_OK : ctl_fail(CTL_USAGE, "%s", why.text);
 }
 
 /* ---- the placement ------------------------------------------------------------------------------- */
 
+/* Appends a table of the first SHOWN_MOVES slots that move. */
 static void add_moves(const json_t *moves, struct buf *out)
 {
     static const char *const heads[] = {">SLOT", "FROM NODES", "TO NODES"};
     size_t count = json_array_size(moves);
     if (count == 0)
         return;
+
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     size_t shown = 0;
     JTREE_EACH (move, moves) {
@@ -52,16 +55,20 @@ static void add_moves(const json_t *moves, struct buf *out)
         ctl_add_value(table, json_object_get(move, "from_nodes"));
         ctl_add_value(table, json_object_get(move, "to_nodes"));
     }
+
     client_table_print(table, out);
     client_table_free(table);
     if (count > SHOWN_MOVES)
         buf_printf(out, "and %zu more, see -o json\n", count - SHOWN_MOVES);
 }
 
-/* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that number. */
+/* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that
+ * number. */
 static void add_losses(const json_t *placement, struct buf *out)
 {
     uint64_t slots = jtree_get_u64(placement, "slot_count", 0), held = 0, nodes = 0;
+
+    /* The replicas that all nodes hold together, divided by the slots, give the replicas of each slot. */
     JTREE_EACH (node, json_object_get(placement, "nodes")) {
         uint64_t its_slots =
             jtree_get_u64(node, "new_slot_count", 0); /* none, if it was down when the replicas changed */
@@ -70,6 +77,7 @@ static void add_losses(const json_t *placement, struct buf *out)
     }
     if (slots == 0 || held < slots)
         return;
+
     uint64_t replicas = held / slots, majority = replicas / 2 + 1;
     uint64_t up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
@@ -78,6 +86,7 @@ static void add_losses(const json_t *placement, struct buf *out)
                    (unsigned long long)up);
         return;
     }
+
     uint64_t losses = up - majority, next = 2 * losses + 3;
     if (up < replicas)
         buf_printf(out, "of which some slots have only %llu up, ", (unsigned long long)up);
@@ -95,6 +104,7 @@ static void print_placement(const json_t *root, struct buf *out)
     const json_t *nodes = json_object_get(root, "nodes");
     size_t moves = json_array_size(json_object_get(root, "moves"));
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+
     JTREE_EACH (node, nodes) {
         ctl_add_u64(table, node, "id");
         ctl_add_text(table, node, "name");
@@ -105,6 +115,7 @@ static void print_placement(const json_t *root, struct buf *out)
     }
     client_table_print(table, out);
     client_table_free(table);
+
     if (moves > 0)
         buf_printf(out, "%s to move\n", client_plural(moves, "slot").text);
     else
@@ -141,10 +152,12 @@ static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, 
     struct buf path = BUF_INIT;
     buf_clear(ret_job);
     buf_append_bytes(&path, buf_bytes(&change->path));
+
     if (change->body != NULL)
         json_object_set_new(change->body, "dry_run", json_boolean(is_dry_run));
     else if (is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
+
     int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job, ret_root);
     buf_done(&path);
     return code;
@@ -158,8 +171,10 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
     struct buf out = BUF_INIT;
     size_t moves = json_array_size(json_object_get(plan, "moves"));
     int code = CTL_OK;
+
     if (job_path->len > 0)
         code = ctl_job_follow(ctl, buf_string(job_path), &job);
+
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, job != NULL ? job : plan, NULL);
     } else if (code == CTL_OK) {
@@ -171,21 +186,25 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         }
         buf_append_string(&out, "\n");
         code = ctl_write(buf_bytes(&out));
+
         buf_clear(&out);
         add_losses(plan, &out);
         ctl_print_stderr("%s", buf_string(&out));
     }
+
     json_decref(job);
     buf_done(&out);
     return code;
 }
 
+/* Sends the dry run of the change, and shows its plan. Without --dry-run, also asks for confirmation. */
 static int preview(struct ctl *ctl, struct change *change)
 {
     json_t *plan = NULL;
     struct buf job = BUF_INIT;
     int code = send_change(ctl, change, true, &job, &plan);
     buf_done(&job);
+
     if (code == CTL_OK && ctl->flags.is_dry_run) {
         code = show_placement(ctl, plan);
     } else if (code == CTL_OK) {
@@ -195,6 +214,7 @@ static int preview(struct ctl *ctl, struct change *change)
         buf_done(&text);
         code = ctl_confirm(ctl, change->harm, change->question);
     }
+
     json_decref(plan);
     return code;
 }
@@ -208,11 +228,13 @@ static int run_change(struct ctl *ctl, struct change *change)
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
         code = preview(ctl, change);
+
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = send_change(ctl, change, false, &job, &root);
         if (code == CTL_OK)
             code = ctl->flags.is_no_wait ? show_placement(ctl, root) : follow_change(ctl, &job, root);
     }
+
     json_decref(root);
     buf_done(&job);
     buf_done(&change->path);
@@ -220,6 +242,7 @@ static int run_change(struct ctl *ctl, struct change *change)
     return code;
 }
 
+/* Adds the node `member`, which is "[NAME@]HOST:PORT". `replaces` is the id of the node that it replaces, or 0. */
 static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
 {
     char name[NAME_SIZE];
@@ -227,6 +250,7 @@ static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
     int code = parse_member(member, name, &address);
     if (code != CTL_OK)
         return code;
+
     struct change change = {
         .method = CLIENT_POST,
         .path = BUF_INIT,
@@ -264,12 +288,14 @@ int ctl_run_node_replace(struct ctl *ctl)
     return code;
 }
 
+/* Changes the node that the first argument names. verb is the action in the API's path, or NULL to remove the node. */
 static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
 {
     uint64_t id = 0;
     int code = ctl_find_node(ctl, ctl->words[0], &id);
     if (code != CTL_OK)
         return code;
+
     struct change change = {.method = verb != NULL ? CLIENT_POST : CLIENT_DELETE,
                             .path = BUF_INIT,
                             .body = verb != NULL ? json_object() : NULL,
@@ -307,6 +333,7 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     uint64_t count = 0;
     if (!number_parse(bytes_of_string(ctl->words[0]), REPLICAS_MAX, &count) || count == 0)
         return ctl_fail(CTL_USAGE, "'%s' is not a number of replicas from 1 to %d", ctl->words[0], REPLICAS_MAX);
+
     struct change change = {.method = CLIENT_POST,
                             .path = BUF_INIT,
                             .body = JTREE_OBJECT({"replica_count", jtree_u64(count)}),
@@ -314,6 +341,7 @@ int ctl_run_replica_set_count(struct ctl *ctl)
                             .question = "Change the number of replicas?"};
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_change(ctl, &change);
+
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
             "Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
@@ -325,6 +353,7 @@ int ctl_run_replica_set_count(struct ctl *ctl)
 
 /* ---- upgrades --------------------------------------------------------------------------------------- */
 
+/* Sends the request, or its dry run. The reply replaces *ret_root. */
 static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
 {
     json_decref(*ret_root);
@@ -337,6 +366,8 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
 {
     json_t *root = NULL;
     struct buf out = BUF_INIT;
+
+    /* The dry run comes first, so that the user is not asked to confirm an upgrade that the server refuses. */
     int code = finalize_upgrade(ctl, true, &root);
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = ctl_confirm(ctl,
@@ -346,6 +377,7 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
         if (code == CTL_OK)
             code = finalize_upgrade(ctl, false, &root);
     }
+
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, NULL);
     } else if (code == CTL_OK) {
@@ -353,6 +385,7 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
                    ctl->flags.is_dry_run ? "would be" : "is");
         code = ctl_write(buf_bytes(&out));
     }
+
     json_decref(root);
     buf_done(&out);
     return code;
@@ -368,6 +401,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     size_t failed = 0;
     if (ctl->is_json)
         return ctl_write_tree(ctl, root, NULL);
+
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (move, moves) {
         bool is_done = jtree_get_bool(move, "done", true);
@@ -378,6 +412,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
         ctl_add_u64(table, move, "to");
         client_table_addf(table, "%s", is_plan ? "planned" : result);
     }
+
     struct buf out = BUF_INIT;
     if (json_array_size(moves) > 0)
         client_table_print(table, &out);
@@ -386,6 +421,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
     buf_done(&out);
+
     return code == CTL_OK && failed > 0 ? ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text) : code;
 }
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `backup`, which writes a snapshot (snapshot/snapshot.h), and `backup record`.
+/* The commands `backup` and `backup record`. snapshot/snapshot.h describes the format of a backup.
  *
- * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
+ * A backup is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
  * after a broken stream the download continues in the same output, even in a pipe.
  *
- * No address is taken for a particular node: each may be that of a proxy. The given servers are asked first, and then
- * the addresses that the nodes announce. */
+ * Any address may be that of a proxy, so none is assumed to lead to a particular node. The given servers are asked
+ * first, and then the addresses that the nodes announce. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/admin/backup_file.h"
@@ -47,6 +47,7 @@ struct download {
     int code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
 };
 
+/* Returns whether a backup with this head was made by the cluster whose id in /v1/cluster is `identity`. */
 static bool is_of_cluster(const struct snapshot_head *head, const char *identity)
 {
     return identity[0] != '\0' && strncmp(cluster_identity_text(&head->cluster).text, identity, strlen(identity)) == 0;
@@ -59,6 +60,7 @@ static void show_progress(struct download *download)
     struct buf text = BUF_INIT;
     if (clock_mono_ms() - download->began_ms < SILENT_MS)
         return;
+
     client_print_bar((double)state->slots_done / download->slot_count, &text);
     buf_printf(&text, " %u of %s, %s", state->slots_done, client_plural(download->slot_count, "slot").text,
                client_size_text(state->bytes, size));
@@ -74,18 +76,23 @@ static int write_frame(struct download *download, struct bytes frame)
     return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
 }
 
+/* Checks and writes the frames that `data` completes. Returns false, which ends the transfer, after a damaged frame
+ * or a fatal error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct download *download = arg;
     struct snapshot_frame frame;
     snapshot_feed(download->reader, data);
+
     while (download->code == CTL_OK && snapshot_next(download->reader, &frame, &download->fault) == OK) {
         if (frame.kind == SNAPSHOT_NO_FRAME)
             return true;
+
         if (frame.kind == SNAPSHOT_BEGIN && !is_of_cluster(&download->state->head, download->identity))
             download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
             download->code = write_frame(download, frame.encoded);
+
         if (frame.kind == SNAPSHOT_END)
             json_array_append_new(download->indexes, jtree_u64(download->state->head.index));
         show_progress(download);
@@ -93,8 +100,8 @@ static bool on_data(struct bytes data, void *arg)
     return false;
 }
 
-/* Asks one server for the current slot. Returns false if the slot is not complete afterwards. *ret_is_refused: the
- * server has replied with an error. */
+/* Asks one server for the current slot. Returns whether the slot is complete afterwards. *ret_is_refused is set to
+ * whether the server has replied with an error. */
 static bool fetch_from(struct download *download, size_t server, bool *ret_is_refused)
 {
     uint32_t slot = download->state->slots_done;
@@ -102,6 +109,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     int len = snprintf(path, sizeof(path), "/v1/admin/backup?slot=%u", slot);
     if (download->base != NULL)
         snprintf(path + len, sizeof(path) - (size_t)len, "&since_index=%" PRIu64, manifest_index(download->base, slot));
+
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = path,
                                            .accept = "application/octet-stream",
@@ -111,11 +119,13 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,
                                            .arg = download};
+
     struct client_reply reply;
     struct buf problem = BUF_INIT;
     client_reply_init(&reply);
     why_set(&download->fault, ERR_IO, "the reply is incomplete");
     enum err err = client_call(download->client, &request, &reply, &download->fault);
+
     bool is_done = download->state->slots_done > slot, is_refused = err == OK && reply.status >= 300;
     if (is_refused) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
@@ -123,11 +133,16 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     }
     if (err == OK)
         why_wrap(&download->fault, "%s", reply.server);
+
+    /* Only after an error of the server (5xx) is another one asked. */
     if (is_refused && reply.status < 500)
         download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
+
     /* An error reply does not count as a failure of the server: it costs no time, and may only mean that the node
      * does not hold this slot. */
     download->failures[server] += !is_done && !is_refused;
+
+    /* The rest of a broken stream must not be taken for the start of the next one. */
     snapshot_discard(download->reader);
     client_reply_done(&reply);
     buf_done(&problem);
@@ -169,9 +184,12 @@ static int fetch_slot(struct download *download)
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
     struct buf faults = BUF_INIT;
     bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
+
     while (!is_done && download->code == CTL_OK) {
         size_t server = next_server(download, was_asked);
         uint64_t bytes = download->state->bytes;
+
+        /* Ask the next server. When all have been asked, pause and begin a new round, unless a limit is reached. */
         if (server < count) {
             was_asked[server] = true;
             is_done = fetch_through(download, server, deadline_ms);
@@ -184,6 +202,9 @@ static int fetch_slot(struct download *download)
             client_line_end(&download->progress);
             download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
         }
+
+        /* An attempt that has brought data extends the deadline. It counts as a break, which matters only if the
+         * slot is still incomplete. */
         if (download->state->bytes > bytes) {
             breaks++;
             deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
@@ -205,6 +226,7 @@ static int read_replaced(const char *path, struct snapshot_head *ret)
     *ret = (struct snapshot_head){0};
     if (!is_regular_file(path))
         return CTL_OK;
+
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
@@ -218,9 +240,9 @@ static int read_replaced(const char *path, struct snapshot_head *ret)
     return CTL_OK;
 }
 
-/* Refuses to overwrite a snapshot of another cluster, or one of the other kind. After a restore the cluster has a new
- * identity, and a scheduled command would otherwise overwrite the last differential backup of the old cluster.
- * *ret_known_ms is the time of the snapshot at path; 0: there is none. */
+/* Refuses to overwrite a backup of another cluster, or a full backup with a differential one, or the reverse. After
+ * a restore the cluster has a new identity, and a scheduled command would otherwise overwrite the last differential
+ * backup of the old cluster. *ret_known_ms gets the time of the backup at path, or 0 if there is none. */
 static int check_replaced(const struct download *download, const char *path, uint64_t *ret_known_ms)
 {
     struct snapshot_head head;
@@ -259,6 +281,7 @@ static int check_manifest_path(const char *path)
     return code;
 }
 
+/* Downloads all slots into the output. */
 static int fetch_all(struct download *download)
 {
     int code = CTL_OK;
@@ -269,6 +292,7 @@ static int fetch_all(struct download *download)
     return code;
 }
 
+/* Downloads the backup into a file. The old file at path stays until the new one is complete. */
 static int fetch_to_file(struct download *download, const char *path)
 {
     struct why why = {0};
@@ -295,10 +319,12 @@ static int write_files(struct download *download)
     int code = flags->file == NULL ? fetch_all(download) : fetch_to_file(download, flags->file);
     if (code != CTL_OK)
         return code;
+
     json_t *manifest = manifest_new(download->state, download->indexes);
     code = check_manifest_path(flags->manifest); /* it may be another name of the new backup */
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
+
     /* A device or a pipe may be standard output, where the summary would corrupt the data. */
     bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
     if (code == CTL_OK && has_summary && !flags->is_quiet)
@@ -307,6 +333,7 @@ static int write_files(struct download *download)
     return code;
 }
 
+/* Adds a copy of url, unless the list has it or is full. */
 static void add_server(struct flag_list *servers, const char *url)
 {
     for (size_t i = 0; i < servers->count; i++)
@@ -323,6 +350,7 @@ static void connect_to_all(struct download *download, const json_t *nodes)
     struct flag_list servers = {.count = 0};
     for (size_t i = 0; i < access->servers.count; i++)
         add_server(&servers, access->servers.items[i]);
+
     size_t given = servers.count;
     JTREE_EACH (node, nodes) {
         struct client_server server;
@@ -331,12 +359,16 @@ static void connect_to_all(struct download *download, const json_t *nodes)
         if (address[0] == '\0' || client_url_parse_server(address, &server, NULL) != OK ||
             strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0)
             continue;
+
+        /* An announced address gets the scheme of the first given server. */
         server.is_tls = strncmp(servers.items[0], "https:", 6) == 0;
         client_url_print_server(&server, url);
         add_server(&servers, url);
     }
+
     for (size_t i = given; i < servers.count; i++)
         download->failures[i] = 1;
+
     download->nodes_count = json_array_size(nodes);
     download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
     flag_list_done(&servers);
@@ -352,11 +384,13 @@ static int record_backup(struct client *client, const char *identity, bool is_fu
                                            .body = bytes_of_string(body),
                                            .content_type = "application/json",
                                            .may_repeat = true};
+
     struct client_reply reply;
     struct why why = {0};
     struct buf problem = BUF_INIT;
     int code = CTL_OK;
     client_reply_init(&reply);
+
     if (client_call(client, &request, &reply, &why) != OK)
         buf_append_string(&problem, why.text);
     else if (reply.status >= 300)
@@ -364,13 +398,14 @@ static int record_backup(struct client *client, const char *identity, bool is_fu
     if (problem.len > 0)
         code = ctl_fail(failure_code, "the backup is complete, but the cluster has not recorded its time: %s",
                         buf_string(&problem));
+
     client_reply_done(&reply);
     buf_done(&problem);
     return code;
 }
 
-/* Only a backup in a file is known to be saved, and it is good even if the cluster does not hear of it. Whatever reads
- * a pipe can still fail. */
+/* Tells the cluster of the backup if it was written to a regular file. Only then is it known to be saved: whatever
+ * reads a pipe can still fail. The backup is good even if the cluster does not hear of it, so that is no error. */
 static void record_if_saved(const struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
@@ -391,6 +426,7 @@ static int check_flags(const struct ctl_flags *flags)
     return check_manifest_path(flags->manifest);
 }
 
+/* Makes the backup. `base` is the manifest of --base, or NULL, and `cluster` is the reply to /v1/cluster. */
 static int run_download(struct ctl *ctl, const json_t *base, const json_t *cluster)
 {
     struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
@@ -399,13 +435,16 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
                         ctl->flags.base);
+
     connect_to_all(&download, json_object_get(cluster, "nodes"));
     download.indexes = json_array();
     download.reader = snapshot_reader_new();
     download.state = snapshot_reader_state(download.reader);
+
     int code = write_files(&download);
     if (code == CTL_OK)
         record_if_saved(&download);
+
     snapshot_reader_free(download.reader);
     json_decref(download.indexes);
     client_free(download.client);
@@ -416,12 +455,14 @@ int ctl_run_backup(struct ctl *ctl)
 {
     json_t *base = NULL, *cluster = NULL;
     int code = check_flags(&ctl->flags);
+
     if (code == CTL_OK && ctl->flags.base != NULL)
         code = manifest_read_full(ctl->flags.base, &base);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/cluster", &cluster);
     if (code == CTL_OK)
         code = run_download(ctl, base, cluster);
+
     json_decref(base);
     json_decref(cluster);
     return code;
