@@ -20,6 +20,7 @@ static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_na
                                            .server = server};
     enum err err = client_call(ctl->client, &request, reply, &why);
     int code = err == OK ? ctl_code_of_status(reply->status) : ctl_code_of_error(err);
+
     if (err == OK && has_name)
         buf_printf(out, "%s: ", client_server(ctl->client, server));
     if (err != OK)
@@ -39,15 +40,18 @@ static int ask_all(struct ctl *ctl)
     json_t *servers = json_array(), *root = JTREE_OBJECT({"servers", servers});
     int code = CTL_OK;
     client_reply_init(&reply);
+
     for (size_t i = 0; i < client_servers_count(ctl->client); i++) {
         buf_clear(&state);
         int one = ask_health(ctl, i, ctl->flags.is_ready, !ctl->is_json, &reply, &state);
         code = code == CTL_OK ? one : code;
+
         json_array_append_new(servers, JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
                                                     {"ok", json_boolean(one == CTL_OK)},
                                                     {"detail", one == CTL_OK ? NULL : jtree_bytes(buf_bytes(&state))}));
         buf_printf(&out, "%s\n", buf_string(&state));
     }
+
     int written = ctl->is_json ? ctl_write_tree(ctl, root, "servers") : ctl_write(buf_bytes(&out));
     json_decref(root);
     client_reply_done(&reply);
@@ -76,8 +80,8 @@ static bool are_nodes_ready(const json_t *cluster, struct buf *why)
     return true;
 }
 
-/* Returns whether all servers and members are ready, and every slot has a leader and all its replicas. Writes a summary, or the
- * first problem, to *why. */
+/* Returns whether all servers and members are ready, and every slot has a leader and all its replicas. Writes a
+ * summary, or the first problem, to *why. */
 static bool is_healthy(struct ctl *ctl, struct buf *why)
 {
     struct client_reply reply;
@@ -91,11 +95,13 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     client_reply_done(&reply);
     if (!is_ready)
         return false;
+
     int status = ctl_ask(ctl, CTL_CLUSTER_REPORTS, &cluster);
     if (!are_nodes_ready(cluster, why)) {
         json_decref(cluster);
         return false;
     }
+
     uint64_t total = jtree_get_u64(cluster, "slot_count", 0);
     uint64_t led = jtree_get_u64(cluster, "led_slot_count", 0);
     uint64_t degraded = jtree_get_u64(cluster, "degraded_slot_count", 0);
@@ -104,6 +110,9 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
                        copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
     uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
+
+    /* So far the counts are the view of one node. Only the leaders know the state of all replicas, so ask them
+     * before the cluster is called healthy. */
     if (status == 200 && degraded == 0) {
         json_t *all = NULL;
         status = ctl_ask(ctl, "/v1/slots", &all);
@@ -111,6 +120,7 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
         ctl_each_replica(all, count_unknown, &unknown);
         json_decref(all);
     }
+
     buf_clear(why);
     if (status != 200)
         buf_printf(why, "the state of the cluster is unknown: status %d", status);
@@ -121,6 +131,7 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
                    client_plural(total, "slot").text, (unsigned long long)degraded);
     if (copies_up < copies_wanted)
         buf_printf(why, "; %llu of %llu copies up", copies_up, copies_wanted);
+
     return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
 }
 
@@ -132,11 +143,13 @@ static int wait_until_healthy(struct ctl *ctl)
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     bool is_well = false;
     client_line_start(&line, ctl->flags.is_quiet);
+
     while (!(is_well = is_healthy(ctl, &why)) && clock_mono_ms() + POLL_MS < until_ms) {
         client_line_set(&line, buf_string(&why), buf_string(&why));
         ctl_sleep_ms(POLL_MS);
     }
     client_line_end(&line);
+
     const char *text = is_well ? "{\"healthy\":true}" : "{\"healthy\":false}";
     int code = CTL_OK;
     if (ctl->is_json)
@@ -145,6 +158,7 @@ static int wait_until_healthy(struct ctl *ctl)
         code = ctl_write(bytes_of_string("healthy\n"));
     if (code == CTL_OK && !is_well)
         code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&why));
+
     buf_done(&why);
     return code;
 }
@@ -154,7 +168,7 @@ int ctl_run_health(struct ctl *ctl)
     if (!ctl->flags.has_wait)
         return ask_all(ctl);
 
-    /* A server that hangs must not use up the time. */
+    /* A server that hangs must not use up the time of --wait, so each request gets a short time limit. */
     client_free(ctl->client);
     struct client_access limited = ctl->access;
     if (limited.timeout_ms > ASK_TIMEOUT_MS)

@@ -7,6 +7,7 @@
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 
+/* The output of `replica list`, while it is collected. */
 struct rows {
     const struct ctl_flags *flags;
     struct client_table *table;
@@ -46,6 +47,8 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
     JTREE_EACH (slot, json_object_get(slots, "slots")) {
         uint64_t leader = jtree_get_u64(slot, "leader", 0);
         const json_t *replicas = json_object_get(slot, "replicas");
+
+        /* Only the leader knows the state of the replicas. Without its view, one row stands for the whole slot. */
         if (leader == 0 || strcmp(jtree_get_text(slot, "view", ""), "leader") != 0) {
             struct ctl_replica row = replica_of(slot, NULL);
             row.node = leader;
@@ -54,6 +57,7 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
             on_replica(&row, arg);
             continue;
         }
+
         JTREE_EACH (replica, replicas) {
             struct ctl_replica row = replica_of(slot, replica);
             on_replica(&row, arg);
@@ -87,10 +91,12 @@ void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out)
         buf_append_string(out, "-");
         return;
     }
+
     char done[CLIENT_COUNT_SIZE], total[CLIENT_COUNT_SIZE];
     buf_printf(out, "%d %% of %s", (int)((double)replica->transfer_bytes * 100 / (double)replica->transfer_total),
                client_size_text(replica->transfer_total, total));
     buf_printf(out, " (%s)", client_size_text(replica->transfer_bytes, done));
+
     if (replica->eta_ms > 0) {
         buf_append_string(out, ", ");
         ctl_print_duration(replica->eta_ms, out);
@@ -98,6 +104,7 @@ void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out)
     }
 }
 
+/* Adds a row for the replica, unless --lagging or --slot excludes it. */
 static void on_replica(const struct ctl_replica *replica, void *arg)
 {
     struct rows *rows = arg;
@@ -105,6 +112,7 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
     bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
     if ((flags->is_lagging && is_current) || (flags->has_slot && replica->slot != flags->slot))
         return;
+
     if (rows->json != NULL) {
         json_array_append_new(rows->json, ctl_replica_json(replica));
     } else {
@@ -138,12 +146,14 @@ int ctl_run_replica_list(struct ctl *ctl)
         json_decref(slots);
         return code;
     }
+
     struct buf out = BUF_INIT;
     struct rows rows = {.flags = &ctl->flags,
                         .table = client_table_new(heads, ARRAY_LEN(heads)),
                         .json = ctl->is_json ? json_array() : NULL};
     json_t *root = JTREE_OBJECT({"replicas", rows.json});
     ctl_each_replica(slots, on_replica, &rows);
+
     if (ctl->is_json)
         ctl_append_tree(ctl, root, "replicas", &out);
     else if (rows.count == 0 && ctl->flags.is_lagging)
@@ -151,6 +161,7 @@ int ctl_run_replica_list(struct ctl *ctl)
     else
         client_table_print(rows.table, &out);
     code = ctl_write(buf_bytes(&out));
+
     client_table_free(rows.table);
     json_decref(root);
     buf_done(&out);

@@ -15,7 +15,8 @@
 
 #define CLEAR "\033[H\033[2J\033[3J"
 
-/* Without a majority, a node cannot list all jobs, and waits long for it. The state is shown without them. */
+/* LIST_TIMEOUT_MS limits the requests for alarms and jobs. Without a majority, a node cannot list all jobs, and
+ * would wait long. The state is then shown without them. */
 enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 
 /* Counts over all replicas. */
@@ -38,6 +39,7 @@ struct overview {
     bool is_healthy;
 };
 
+/* Adds a replica to the totals. */
 static void on_replica(const struct ctl_replica *replica, void *arg)
 {
     struct replica_totals *totals = arg;
@@ -45,23 +47,28 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
     totals->replicas++;
     totals->leaderless += is_leaderless;
     totals->unseen += is_unseen;
+
     if (replica->lag > totals->max_lag) {
         totals->max_lag = replica->lag;
         totals->max_lag_slot = replica->slot;
         totals->max_lag_node = replica->node;
     }
+
     if (ctl_replica_is_current(replica, 0)) {
         totals->up_to_date++;
         return;
     }
+
     /* The replicas arrive slot by slot. */
     bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
     if (is_new_slot && !is_leaderless && !is_unseen)
         totals->lagging_slots++;
+
     totals->lagging = alloc_resize(totals->lagging, totals->lagging_count + 1, sizeof(*replica));
     totals->lagging[totals->lagging_count++] = *replica;
 }
 
+/* Orders replicas that receive a copy first, and then by lag, the largest first. */
 static int compare_lagging(const void *a, const void *b)
 {
     const struct ctl_replica *one = a, *two = b;
@@ -71,22 +78,28 @@ static int compare_lagging(const void *a, const void *b)
     return one->lag > two->lag ? -1 : one->lag < two->lag;
 }
 
+/* Counts ready nodes, degraded slots and alarms, and decides whether the cluster is healthy. */
 static void judge(struct overview *overview)
 {
     overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
     overview->led = jtree_get_u64(overview->cluster, "led_slot_count", 0);
+
+    /* The first count is the view of the node that has answered, and the second is that of the slots' leaders. */
     uint64_t here = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
     uint64_t everywhere = ctl_count_degraded(overview->slots);
     overview->degraded = MAX(here, everywhere);
+
     JTREE_EACH (node, overview->nodes)
         overview->ready += ctl_node_problem(overview->cluster, node) == NULL;
     overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
+
     overview->is_healthy = overview->ready == json_array_size(overview->nodes) &&
                            overview->led == overview->slots_total && overview->degraded == 0 &&
                            overview->alarms_count == 0 &&
                            json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
 }
 
+/* Collects the state of the cluster. The caller must call overview_done, also after an error. */
 static int overview_take(struct ctl *ctl, struct overview *overview)
 {
     *overview = (struct overview){.ctl = ctl};
@@ -95,10 +108,12 @@ static int overview_take(struct ctl *ctl, struct overview *overview)
         code = ctl_get(ctl, "/v1/slots", &overview->slots);
     if (code != CTL_OK)
         return code;
+
     ctl_each_replica(overview->slots, on_replica, &overview->totals);
     if (overview->totals.lagging_count > 0)
         qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
               compare_lagging);
+
     overview->nodes = json_object_get(overview->cluster, "nodes");
     overview->alarms_status = ctl_ask_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
     overview->jobs_status = ctl_ask_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
@@ -117,6 +132,7 @@ static void overview_done(struct overview *overview)
 
 /* ---- as text ------------------------------------------------------------------------------------ */
 
+/* Appends the line "logs", with the sums over all slots of `root`, the reply to /v1/slots. */
 static void print_sums(const json_t *root, struct buf *out)
 {
     uint64_t entries = 0, bytes = 0, deletes = 0, channels = 0;
@@ -127,6 +143,7 @@ static void print_sums(const json_t *root, struct buf *out)
         deletes += jtree_get_u64(slot, "delete_log_count", 0);
         channels += jtree_get_u64(slot, "channel_count", 0);
     }
+
     buf_printf(out, "logs      %s in %s; %s; %s\n", client_plural(entries, "entry").text, client_size_text(bytes, size),
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
 }
@@ -145,9 +162,11 @@ static void print_lag(const struct replica_totals *totals, struct buf *out)
         buf_printf(out, "in %s", client_plural(totals->lagging_slots, "slot").text);
     else
         buf_append_string(out, totals->leaderless + totals->unseen == 0 ? "none" : "none seen");
+
     if (totals->max_lag > 0)
         buf_printf(out, ", up to %s (slot %llu, node %llu)", client_plural(totals->max_lag, "entry").text,
                    (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
+
     if (totals->leaderless > 0)
         buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
     if (totals->unseen > 0)
@@ -170,6 +189,7 @@ static void print_backup(const json_t *cluster, struct buf *out)
         buf_append_string(out, "backup    never: run 'lethectl backup'\n");
         return;
     }
+
     buf_append_string(out, "backup    ");
     print_age(any, out);
 
@@ -219,9 +239,11 @@ static void print_list(const char *name, int status, const json_t *root, const c
         buf_printf(out, "unknown: status %d\n", status);
         return;
     }
+
     JTREE_EACH (item, list) {
         if (state != NULL && strcmp(jtree_get_text(item, "state", ""), state) != 0)
             continue;
+
         buf_append_string(out, is_first ? "" : "\n          ");
         ctl_print_spaced(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
@@ -230,19 +252,21 @@ static void print_list(const char *name, int status, const json_t *root, const c
             buf_printf(out, ", node %llu", (unsigned long long)node);
         if (ctl_job_percent(item) > 0)
             buf_printf(out, ", %d %%", ctl_job_percent(item));
+
         const char *detail = jtree_get_text(item, "detail", "");
         buf_append_string(out, detail[0] != '\0' ? ": " : "");
         ctl_print_explained(detail, out);
         is_first = false;
     }
+
     buf_append_string(out, is_first ? "none" : "");
     if (silent > 0)
         buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ", client_plural(silent, "node").text);
     buf_append_string(out, "\n");
 }
 
-/* One line for each kind of background work that is late on a node. It also has the code of the reason, which the
- * advice in docs/reference/alerts.md refers to. */
+/* Appends a line for each kind of background work that is late on a node. The line also has the code of the reason,
+ * because the advice in docs/reference/alerts.md refers to that. */
 static void print_overdue(const struct overview *overview, struct buf *out)
 {
     const json_t *list = json_object_get(overview->alarms, "overdue");
@@ -251,6 +275,7 @@ static void print_overdue(const struct overview *overview, struct buf *out)
         buf_printf(out, "%sunknown: status %d\n", head, overview->alarms_status);
     else if (json_array_size(list) == 0)
         buf_printf(out, "%snone\n", head);
+
     JTREE_EACH (item, list) {
         uint64_t slot = jtree_get_u64(item, "slot", UINT64_MAX);
         buf_printf(out, "%s%s, node %llu", head, jtree_get_text(item, "work", ""),
@@ -259,6 +284,7 @@ static void print_overdue(const struct overview *overview, struct buf *out)
             buf_printf(out, ", slot %llu", (unsigned long long)slot);
         buf_append_string(out, ": ");
         ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
+
         const char *reason = json_string_value(json_array_get(json_object_get(item, "blocked_by"), 0));
         if (reason == NULL)
             reason = "";
@@ -287,6 +313,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
     static const char *const heads[] = {">NODE",    "NAME", "READY",   "STATE", ">SLOTS",
                                         ">LEADERS", ">LAG", "VERSION", "HTTP",  ">CONTACT"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+
     JTREE_EACH (node, overview->nodes) {
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
@@ -296,6 +323,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
             buf_append_string(&contact, "never");
         else
             ctl_print_duration(contact_ms, &contact);
+
         ctl_add_number(table, id);
         ctl_add_text(table, node, "name");
         client_table_addf(table, "%s", problem == NULL ? "yes" : "NO");
@@ -310,6 +338,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
     }
     client_table_print(table, out);
     client_table_free(table);
+
     JTREE_EACH (node, overview->nodes) {
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
@@ -328,6 +357,7 @@ static void print_lagging(const struct overview *overview, struct buf *out)
     size_t most = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
     if (totals->lagging_count == 0)
         return;
+
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     for (size_t i = 0; i < totals->lagging_count && i < most; i++) {
         const struct ctl_replica *replica = &totals->lagging[i];
@@ -341,6 +371,7 @@ static void print_lagging(const struct overview *overview, struct buf *out)
         client_table_add(table, buf_bytes(&transfer));
         buf_done(&transfer);
     }
+
     buf_append_string(out, "\n");
     client_table_print(table, out);
     if (totals->lagging_count > most)
@@ -352,12 +383,14 @@ static void print_overview(const struct overview *overview, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
+
     buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_name", "-"),
                jtree_get_text(overview->cluster, "version", "-"), time,
                overview->is_healthy ? "healthy" : "NOT HEALTHY");
     buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
     buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
                (unsigned long long)overview->led, (unsigned long long)overview->degraded);
+
     print_replicas(overview->cluster, out);
     print_lag(&overview->totals, out);
     print_backup(overview->cluster, out);
@@ -366,6 +399,7 @@ static void print_overview(const struct overview *overview, struct buf *out)
     print_list("jobs", overview->jobs_status, overview->jobs, "running", out);
     print_overdue(overview, out);
     print_upgrade(overview, out);
+
     buf_append_string(out, "\n");
     print_nodes(overview, out);
     print_lagging(overview, out);
@@ -383,6 +417,7 @@ static json_t *overview_json(const struct overview *overview)
     const struct replica_totals *totals = &overview->totals;
     size_t unknown = totals->leaderless + totals->unseen;
     json_t *nodes = json_array(), *lagging = json_array();
+
     JTREE_EACH (node, overview->nodes) {
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
@@ -390,13 +425,16 @@ static json_t *overview_json(const struct overview *overview)
                                                   {"problem", jtree_text(problem != NULL ? problem : "")},
                                                   {"known_as", json_incref(node)}));
     }
+
     for (size_t i = 0; i < totals->lagging_count; i++)
         json_array_append_new(lagging, ctl_replica_json(&totals->lagging[i]));
+
     json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)}, {"with_leader", jtree_u64(overview->led)},
                                  {"degraded", jtree_u64(overview->degraded)});
     json_t *replicas =
         JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
                      {"max_lag", jtree_known(unknown == 0, totals->max_lag)});
+
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
                         {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
                         {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
@@ -409,6 +447,7 @@ static json_t *overview_json(const struct overview *overview)
                         {"jobs", member_or_null(overview->jobs, "jobs")});
 }
 
+/* Collects the state once, and appends it as text or JSON. Returns CTL_REFUSED if the cluster is not healthy. */
 static int draw(struct ctl *ctl, struct buf *out)
 {
     struct overview overview;
@@ -420,6 +459,7 @@ static int draw(struct ctl *ctl, struct buf *out)
     } else if (code == CTL_OK) {
         print_overview(&overview, out);
     }
+
     if (code == CTL_OK && !overview.is_healthy)
         code = CTL_REFUSED;
     overview_done(&overview);
@@ -433,6 +473,7 @@ int ctl_run_status(struct ctl *ctl)
     bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
     uint64_t default_count = ctl->flags.has_watch ? UINT64_MAX : 1;
     uint64_t left = ctl->flags.has_count ? ctl->flags.count : default_count;
+
     for (bool is_first = true; left > 0; is_first = false) {
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;
@@ -440,10 +481,12 @@ int ctl_run_status(struct ctl *ctl)
             fputs(CLEAR, stdout); /* ctl_write flushes stdout below, and reports a failure */
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
+
         code = draw(ctl, &out);
         int written = ctl_write_take(&out);
         if (written != CTL_OK)
             return written;
+
         left--;
         uint64_t took_ms = clock_mono_ms() - begun_ms;
         if (left > 0 && took_ms < ctl->flags.watch_ms)
