@@ -23,6 +23,8 @@ struct feed_printer {
     int code;
 };
 
+/* Appends an event as a line for people: its channel, and then its deleted ranges or its message. An event without a
+ * channel is shown as JSON. */
 static void print_event(const struct ctl *ctl, const char *kind, const struct jvalue *data, struct buf *out)
 {
     const struct jvalue *ranges = client_json_find(data, "ranges");
@@ -32,6 +34,7 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
             buf_append_bytes(out, data->raw);
         return;
     }
+
     buf_printf(out, "%llu/%s  ", (unsigned long long)client_json_u64(data, "channel_type", 0),
                client_json_text(data, "channel_id", ""));
     if (ranges != NULL) {
@@ -41,6 +44,7 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
         }
         return;
     }
+
     buf_printf(out, "%llu  %s  ", (unsigned long long)client_json_u64(data, "message_seq", 0),
                client_json_text(data, "from_uid", ""));
     ctl_print_payload(data, ctl->flags.is_wide, out);
@@ -56,11 +60,14 @@ static int show_event(const struct feed_printer *printer, const char *kind, cons
         print_event(printer->ctl, kind, data, &text);
         client_append_plain(buf_bytes(&text), &out);
     }
+
     buf_done(&text);
     buf_put_u8(&out, '\n');
     return ctl_write_take(&out);
 }
 
+/* Handles the complete line in printer->line. A `cursor` event says where to resume, and is shown only with -o
+ * ndjson. */
 static void take_event(struct feed_printer *printer)
 {
     struct jvalue *event = NULL;
@@ -69,6 +76,7 @@ static void take_event(struct feed_printer *printer)
         printer->code = ctl_fail(CTL_REFUSED, "an event of the stream is %s", why.text);
         return;
     }
+
     const char *kind = client_json_text(event, "event", "");
     const struct jvalue *data = client_json_find(event, "data");
     bool is_cursor = strcmp(kind, "cursor") == 0;
@@ -79,6 +87,7 @@ static void take_event(struct feed_printer *printer)
         if (clock_mono_ms() >= printer->stay_until_ms)
             printer->unavailable = client_json_count(client_json_find(data, "unavailable_slots"));
     }
+
     if (!is_cursor || printer->ctl->is_ndjson)
         printer->code = show_event(printer, kind, data);
     client_json_free(event);
@@ -89,6 +98,7 @@ static bool should_continue(const struct feed_printer *printer)
     return printer->code == CTL_OK && !printer->is_over && printer->unavailable == 0;
 }
 
+/* Splits the stream into lines. Returns false to end the transfer. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct feed_printer *printer = arg;
@@ -113,12 +123,14 @@ static void make_path(struct feed_printer *printer, struct buf *path)
         client_url_append_query(path, "channel_prefix", flags->channel_prefix);
     if (flags->slots != NULL)
         client_url_append_query(path, "slots", flags->slots);
+
     if (printer->cursor.len > 0)
         client_url_append_query(path, "cursor", buf_string(&printer->cursor));
     else if (flags->is_from_start)
         client_url_append_query(path, "from", "start");
 }
 
+/* Makes the next request go to another server, because this one cannot read some slots. */
 static void leave_server(struct feed_printer *printer, const char *server)
 {
     (void)ctl_fail(CTL_OK, "%s cannot read %zu of the slots; connecting again", server, printer->unavailable);
@@ -135,6 +147,7 @@ static void read_stream(struct feed_printer *printer)
     struct why why = {0};
     client_reply_init(&reply);
     make_path(printer, &path);
+
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = buf_string(&path),
                                            .accept = "application/x-ndjson",
@@ -142,8 +155,10 @@ static void read_stream(struct feed_printer *printer)
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,
                                            .arg = printer};
+
     buf_clear(&printer->line);
     enum err err = client_call(printer->ctl->client, &request, &reply, &why);
+
     bool follows = printer->ctl->flags.is_following;
     if (err == OK && reply.status >= 400 && (!follows || (reply.status != 503 && reply.status != 429))) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &text);
@@ -151,8 +166,10 @@ static void read_stream(struct feed_printer *printer)
     } else if (err != OK && !follows && printer->code == CTL_OK && !printer->is_over) {
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
+
     if (printer->unavailable > 0)
         leave_server(printer, reply.server);
+
     client_reply_done(&reply);
     buf_done(&text);
     buf_done(&path);
@@ -165,10 +182,12 @@ int ctl_run_changes(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "changes writes events as they come: use -o ndjson");
     if (ctl->flags.cursor != NULL && (ctl->flags.is_from_start || ctl->flags.cursor[0] == '\0'))
         return ctl_fail(CTL_USAGE, "--cursor must not be empty, and cannot be combined with --from-start");
+
     if (ctl->flags.cursor != NULL)
         buf_append_string(&printer.cursor, ctl->flags.cursor);
     for (read_stream(&printer); printer.code == CTL_OK && !printer.is_over; read_stream(&printer))
         ctl_sleep_ms(RETRY_MS);
+
     if (printer.code == CTL_OK && !ctl->is_ndjson) {
         struct buf out = BUF_INIT;
         buf_append_string(&out, "cursor   ");
@@ -176,6 +195,7 @@ int ctl_run_changes(struct ctl *ctl)
         buf_put_u8(&out, '\n');
         printer.code = ctl_write_take(&out);
     }
+
     buf_done(&printer.cursor);
     buf_done(&printer.line);
     return printer.code;

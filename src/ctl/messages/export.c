@@ -44,6 +44,7 @@ static int write_pending(struct export *export)
     return code;
 }
 
+/* Adds export->line to the output, which is written in blocks of about WRITE_BYTES. */
 static int write_text(struct export *export)
 {
     buf_append_bytes(&export->pending, buf_bytes(&export->line));
@@ -59,6 +60,7 @@ static int write_line(struct export *export)
     return code;
 }
 
+/* Starts a new JSON object in export->line, with the type and the id of the channel. */
 static void begin_line(struct export *export)
 {
     buf_clear(&export->line);
@@ -71,6 +73,8 @@ static void begin_line(struct export *export)
 static int add_end(struct export *export, bool is_hole)
 {
     json_t *reply = NULL;
+
+    /* The item of the channel list saves a request, if the channel had the same end when it was listed. */
     bool is_listed = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
     buf_clear(&export->path);
     ctl_channel_path(export->channel, "", &export->path);
@@ -78,6 +82,7 @@ static int add_end(struct export *export, bool is_hole)
         client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
     int code = is_listed ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
     const json_t *channel = is_listed ? export->listed : reply;
+
     const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
     if (is_hole && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
@@ -86,6 +91,7 @@ static int add_end(struct export *export, bool is_hole)
         jwrite_key(&export->line, "import_position");
         jtree_append(&export->line, import_position);
     }
+
     json_decref(reply);
     return code;
 }
@@ -98,6 +104,7 @@ static void write_item(const struct ctl_item *item, void *arg)
     struct buf *line = &export->line;
     if (export->code != CTL_OK)
         return;
+
     begin_line(export);
     if (item->gap == NULL) {
         buf_append_string(line, ",");
@@ -108,8 +115,10 @@ static void write_item(const struct ctl_item *item, void *arg)
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range",
                    (unsigned long long)item->start, (unsigned long long)item->end);
     }
+
     if (item->end == export->to_seq)
         export->code = add_end(export, item->gap != NULL);
+
     buf_append_string(line, item->gap == NULL ? "}" : "}\n");
     if (export->code == CTL_OK)
         export->code = item->gap == NULL ? write_line(export) : write_text(export);
@@ -129,31 +138,40 @@ static void page_path(struct export *export, const struct ctl_channel *channel, 
         client_url_append_query(&export->path, "consistency", flags->consistency);
 }
 
+/* Writes the messages and gaps of a channel, page by page, and then its limits. */
 static int export_channel(struct export *export, const struct ctl_channel *channel)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
     export->channel = channel;
     export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
+
     for (bool more = true; export->code == CTL_OK && more;) {
         struct jvalue *root = NULL;
         page_path(export, channel, from_seq, export->to_seq);
         export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
+
+        /* The first page fixes the end, so that the export stops even if messages keep arriving. */
         uint64_t last_seq = client_json_u64(root, "last_seq", 0);
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
+
         uint64_t next_seq = ctl_each_seq(root, from_seq, write_item, export);
         more = client_json_bool(root, "more", false);
         if (more && next_seq == from_seq)
             export->code =
                 ctl_fail(CTL_REFUSED, "a page of %u/%s is empty, but not the last", channel->type, channel->id);
+
+        /* The seqs after the last item were skipped. They are written too, so that the export covers every seq. */
         if (!more && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){next_seq, export->to_seq, "skipped", NULL}, export);
+
         more = more && next_seq <= export->to_seq;
         from_seq = next_seq;
         client_json_free(root);
         client_progress_set(&export->progress, export->messages);
     }
+
     buf_clear(&export->line);
     int code =
         export->code == CTL_OK ? ctl_export_limits(export->ctl, channel, export->listed, &export->line) : export->code;
@@ -170,6 +188,7 @@ static int on_channel(const json_t *one, void *arg)
     return export_channel(export, &channel);
 }
 
+/* Exports each channel that --channel-type and --channel-prefix select. */
 static int export_listed(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
@@ -179,18 +198,21 @@ static int export_listed(struct export *export)
         client_url_append_query(&path, "channel_prefix", flags->channel_prefix);
     if (flags->has_channel_type)
         client_url_append_query_u64(&path, "channel_type", flags->channel_type);
+
     int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
     buf_done(&path);
     return code;
 }
 
-/* The legal holds come first, so that an import sets them before any of their messages can expire. */
+/* Exports all selected channels. An export of the whole cluster also has its settings. The legal holds come first,
+ * so that an import sets them before any of their messages can expire. */
 static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     bool is_whole = flags->channel_prefix == NULL && !flags->has_channel_type;
     bool lacks_holds = true;
     int code = is_whole ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
+
     if (code == CTL_OK)
         code = write_text(export);
     if (code == CTL_OK)
@@ -199,6 +221,7 @@ static int export_all(struct export *export)
         ctl_fail(CTL_OK, "the export lacks the legal holds of %s (%s): set them before you import it",
                  client_plural(export->held_channels, "channel").text,
                  is_whole ? "reading them needs the role admin" : "only an export of all channels has them");
+
     if (code != CTL_OK || !is_whole)
         return code;
     buf_clear(&export->line);
@@ -221,11 +244,16 @@ static int open_out(struct export *export, struct ctl *ctl)
 static int close_out(struct export *export, int code)
 {
     struct why why = {0};
+
+    /* After an error, the pending lines still go to standard output. A file is discarded, so they are not written
+     * there. */
     int written = code == CTL_OK || export->file.fd < 0 ? write_pending(export) : CTL_OK;
     code = code == CTL_OK ? written : code;
+
     if (code == CTL_OK && export->file.fd >= 0 && file_output_commit(&export->file, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     file_output_abort(&export->file);
+
     buf_done(&export->pending);
     if (code == CTL_OK)
         client_progress_end(&export->progress, export->messages);
@@ -246,10 +274,12 @@ int ctl_run_export(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--channel-type and --channel-prefix need --all, not a channel");
     if (is_one && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
+
     int code = open_out(&export, ctl);
     if (code == CTL_OK)
         code = is_one ? export_channel(&export, &channel) : export_all(&export);
     code = close_out(&export, code);
+
     if (code == CTL_OK && export.damaged > 0)
         code = ctl_fail(CTL_REFUSED, "the export lacks at least %s, whose stored data is damaged",
                         client_plural(export.damaged, "message").text);
@@ -274,6 +304,7 @@ static int write_streamed(struct export_download *stream, const struct jvalue *m
 {
     struct buf *line = &stream->export.line;
     buf_clear(line);
+
     buf_append_string(line, "{");
     JSON_EACH (member, message) {
         if (bytes_is_equal(member->key, bytes_of_string("cursor")))
@@ -283,10 +314,12 @@ static int write_streamed(struct export_download *stream, const struct jvalue *m
         buf_append_string(line, ":");
         buf_append_bytes(line, member->raw);
     }
+
     buf_append_string(line, "}");
     return write_line(&stream->export);
 }
 
+/* Handles a line of the stream: a message with its cursor, or the last line, which has the total. */
 static int take_line(struct export_download *stream, struct bytes line)
 {
     struct jvalue *root = NULL;
@@ -294,6 +327,7 @@ static int take_line(struct export_download *stream, struct bytes line)
     int code = CTL_OK;
     if (client_json_read(line, &root, &why) != OK)
         return ctl_fail(CTL_REFUSED, "a line of the export is %s", why.text);
+
     const char *cursor = client_json_text(root, "cursor", NULL);
     if (client_json_bool(root, "done", false)) {
         stream->is_done = true;
@@ -305,14 +339,17 @@ static int take_line(struct export_download *stream, struct bytes line)
         buf_clear(&stream->cursor);
         buf_append_string(&stream->cursor, cursor);
     }
+
     client_json_free(root);
     return code;
 }
 
+/* Splits the stream into lines. Returns false, which ends the transfer, after an error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct export_download *stream = arg;
     stream->is_begun = true;
+
     while (data.len > 0 && stream->code == CTL_OK) {
         const uint8_t *end = memchr(data.data, '\n', data.len);
         size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
@@ -324,6 +361,7 @@ static bool on_data(struct bytes data, void *arg)
         stream->code = take_line(stream, buf_bytes(&stream->rest));
         buf_clear(&stream->rest);
     }
+
     client_progress_set(&stream->export.progress, stream->export.messages);
     return stream->code == CTL_OK;
 }
@@ -336,6 +374,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
     struct client_reply reply;
     struct why why = {.text = "the reply ended early"};
     client_reply_init(&reply);
+
     buf_clear(&export->path);
     buf_append_string(&export->path, "/v1/messages:export");
     if (stream->cursor.len > 0)
@@ -349,9 +388,11 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,
                                            .arg = stream};
+
     buf_clear(&stream->rest);
     buf_clear(problem);
     enum err err = client_call(export->ctl->client, &request, &reply, &why);
+
     bool is_refused = err == OK && reply.status >= 400;
     if (is_refused)
         client_print_problem(reply.status, buf_bytes(&reply.body), problem);
@@ -359,6 +400,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
         buf_append_string(problem, why.text);
     if (stream->code == CTL_OK && !stream->is_done && is_refused && reply.status != 503 && reply.status != 429)
         stream->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
+
     client_reply_done(&reply);
     return stream->code == CTL_OK;
 }
@@ -373,9 +415,12 @@ static int run_stream(struct export_download *stream)
         uint64_t before = export->messages;
         if (!read_stream(stream, &problem) || stream->is_done)
             break;
+
         uint64_t now_ms = clock_mono_ms();
         if (export->messages > before)
             heard_ms = now_ms;
+
+        /* A stream that has never begun is not tried again. */
         if (!stream->is_begun || now_ms - heard_ms > export->ctl->flags.timeout_ms) {
             stream->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
             break;
@@ -383,6 +428,7 @@ static int run_stream(struct export_download *stream)
         ctl_sleep_ms(RETRY_MS);
     }
     buf_done(&problem);
+
     if (stream->code == CTL_OK && stream->total != export->messages)
         stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %llu",
                                 client_plural(stream->total, "message").text, (unsigned long long)export->messages);
@@ -402,8 +448,10 @@ int ctl_run_messages_export(struct ctl *ctl)
     if (code == CTL_OK)
         code = run_stream(&stream);
     code = close_out(&stream.export, code);
+
     if (code != CTL_OK && stream.is_begun)
         ctl_fail(code, "the export is incomplete: it has %s", client_plural(stream.export.messages, "message").text);
+
     buf_done(&stream.rest);
     buf_done(&stream.cursor);
     buf_done(&stream.selector);

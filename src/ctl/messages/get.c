@@ -23,12 +23,14 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
     struct arena decoded;
     struct buf json = BUF_INIT;
     arena_init(&decoded);
+
     if (is_base64) {
         (void)base64_decode(text, &decoded, &text);
     } else if (payload != NULL && payload->kind != JVALUE_STRING) {
         buf_append_bytes(&json, payload->raw);
         text = buf_bytes(&json);
     }
+
     if (!utf8_is_valid(text)) {
         buf_printf(out, "(%s)", client_plural(text.len, "byte").text);
     } else {
@@ -42,8 +44,10 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
         if (len < text.len)
             buf_append_string(out, "...");
     }
+
     if (client_json_find(message, "edited_at") != NULL)
         buf_append_string(out, " (edited)");
+
     arena_done(&decoded);
     buf_done(&json);
 }
@@ -62,16 +66,19 @@ static void add_message(struct got *got, const struct jvalue *message)
     char time[CLOCK_TEXT_SIZE];
     clock_format(client_json_u64(message, "timestamp", 0), time);
     ctl_print_payload(message, got->is_wide, &payload);
+
     client_table_addf(got->table, "%llu", (unsigned long long)client_json_u64(message, "message_seq", 0));
     client_table_addf(got->table, "%s", time);
     client_table_addf(got->table, "%s", client_json_text(message, "from_uid", ""));
     client_table_add(got->table, buf_bytes(&payload));
     buf_done(&payload);
+
     jwrite_comma(&got->messages);
     buf_append_bytes(&got->messages, message->raw);
     got->count++;
 }
 
+/* Returns the first seq of a range, or the seq of a message. */
 static uint64_t start_of(const struct jvalue *item)
 {
     return client_json_u64(item, "start_seq", client_json_u64(item, "message_seq", 0));
@@ -80,10 +87,12 @@ static uint64_t start_of(const struct jvalue *item)
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
                       void *arg)
 {
+    /* The page has three lists, each in the order of seqs. They are merged: `heads` has the next item of each list. */
     static const char *const names[] = {"messages", "deleted", "damaged"};
     const struct jvalue *heads[ARRAY_LEN(names)];
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         heads[i] = client_json_first(client_json_find(page, names[i]));
+
     for (;;) {
         size_t least = 0;
         for (size_t i = 1; i < ARRAY_LEN(names); i++)
@@ -92,6 +101,7 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(
         const struct jvalue *json = heads[least];
         if (json == NULL)
             return next;
+
         uint64_t start = start_of(json), end = client_json_u64(json, "end_seq", start);
         if (next != 0 && start > next)
             on_item(&(struct ctl_item){next, start - 1, "skipped", NULL}, arg);
@@ -101,6 +111,7 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(
     }
 }
 
+/* Adds a message or a gap to the output. */
 static void add_item(const struct ctl_item *item, void *arg)
 {
     struct got *got = arg;
@@ -108,6 +119,7 @@ static void add_item(const struct ctl_item *item, void *arg)
         add_message(got, item->json);
         return;
     }
+
     struct buf seqs = BUF_INIT;
     ctl_print_range(item->start, item->end, &seqs);
     client_table_add(got->table, buf_bytes(&seqs));
@@ -115,6 +127,8 @@ static void add_item(const struct ctl_item *item, void *arg)
     client_table_addf(got->table, "-");
     client_table_addf(got->table, "(%s)", item->gap);
     buf_done(&seqs);
+
+    /* A skipped gap has no item in the page, and appears only in the table. */
     if (item->json != NULL) {
         struct buf *list = strcmp(item->gap, "deleted") == 0 ? &got->deleted : &got->damaged;
         jwrite_comma(list);
@@ -139,6 +153,7 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
 {
     struct buf path = BUF_INIT;
     struct jvalue *page = NULL;
+
     ctl_channel_path(channel, "/messages", &path);
     if (window->limit != 0)
         client_url_append_query_u64(&path, "limit", window->limit);
@@ -151,6 +166,7 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
     }
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
+
     int code = ctl_get_messages(ctl, buf_string(&path), &page);
     if (code == CTL_OK) {
         pages->items = alloc_resize(pages->items, pages->count + 1, sizeof(struct jvalue *));
@@ -171,6 +187,7 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
         code = get_page(ctl, channel, &window, pages);
         if (code != CTL_OK)
             break;
+
         const struct jvalue *page = pages->items[pages->count - 1];
         uint64_t count = client_json_count(client_json_find(page, "messages"));
         *ret_more = client_json_bool(page, "more", false);
@@ -180,6 +197,8 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
     return code;
 }
 
+/* Adds the items of the pages to the output, in the order of their seqs. `more` says that the window has more
+ * messages than were fetched. */
 static void add_pages(const struct pages *pages, struct window window, bool more, struct got *got)
 {
     uint64_t next = window.start;
@@ -188,14 +207,19 @@ static void add_pages(const struct pages *pages, struct window window, bool more
         size_t at = window.start == 0 ? pages->count - 1 - i : i;
         next = ctl_each_seq(pages->items[at], next, add_item, got);
     }
+
     got->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     got->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
+
+    /* If the pages reach the end of the window, the seqs after the last item were skipped. */
     uint64_t end = window.start == 0 || window.end > got->last_seq ? got->last_seq : window.end;
     if (next != 0 && next <= end && (!more || window.start == 0))
         add_item(&(struct ctl_item){next, end, "skipped", NULL}, got);
     got->more |= more;
 }
 
+/* Adds the messages from start to end to the output, or the newest ones if start is 0. All ranges of the command
+ * share one limit. */
 static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end, struct got *got)
 {
     uint64_t default_limit = start != 0 ? GET_MAX : 0;
@@ -206,16 +230,19 @@ static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_
         got->more = true;
         return CTL_OK;
     }
+
     const struct window window = {start, end, limit != 0 ? limit - got->count : 0};
     int code = get_pages(ctl, channel, window, &pages, &more);
     if (code == CTL_OK)
         add_pages(&pages, window, more, got);
+
     for (size_t i = 0; i < pages.count; i++)
         client_json_free(pages.items[i]);
     free(pages.items);
     return code;
 }
 
+/* Writes the payload of the message at path as it is. */
 static int get_raw(struct ctl *ctl, const char *path)
 {
     struct client_reply reply;
@@ -238,9 +265,11 @@ static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t 
     buf_printf(&path, "/%llu", (unsigned long long)seq);
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
+
     int code = ctl->flags.is_raw ? get_raw(ctl, buf_string(&path)) : ctl_get_messages(ctl, buf_string(&path), &message);
     if (message != NULL)
         add_message(got, message);
+
     client_json_free(message);
     buf_done(&path);
     return code;
@@ -251,6 +280,7 @@ static int show_got(struct ctl *ctl, struct got *got)
     struct buf out = BUF_INIT, json = BUF_INIT;
     buf_printf(&json, "{\"messages\":[%s],\"deleted\":[%s],\"damaged\":[%s],\"more\":%s}", buf_string(&got->messages),
                buf_string(&got->deleted), buf_string(&got->damaged), got->more ? "true" : "false");
+
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&json), "messages", &out);
     else
@@ -259,6 +289,7 @@ static int show_got(struct ctl *ctl, struct got *got)
         buf_printf(&out, "%s shown; the channel has seq %llu to %llu%s\n", client_plural(got->count, "message").text,
                    (unsigned long long)got->first_seq, (unsigned long long)got->last_seq,
                    got->more ? "; for more, use --limit or export" : "");
+
     int code = ctl_write_take(&out);
     buf_done(&json);
     return code;
@@ -271,22 +302,26 @@ int ctl_run_get(struct ctl *ctl)
     struct why why = {0};
     uint64_t starts[CTL_WORDS_MAX] = {0}, ends[CTL_WORDS_MAX] = {0};
     size_t ranges = ctl->words_count - 1;
+
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     for (size_t i = 0; i < ranges; i++)
         if (ctl_parse_range(ctl->words[i + 1], &starts[i], &ends[i], &why) != OK)
             return ctl_fail(CTL_USAGE, "%s", why.text);
+
     bool is_one = ranges == 1 && strchr(ctl->words[1], '-') == NULL;
     if (ctl->flags.is_raw && !is_one)
         return ctl_fail(CTL_USAGE, "--raw needs a SEQ");
     if (ctl->flags.has_limit && ctl->flags.limit > GET_MAX)
         return ctl_fail(CTL_USAGE, "--limit of get is at most %d; use export for more", GET_MAX);
+
     struct got got = {.table = client_table_new(heads, ARRAY_LEN(heads)), .is_wide = ctl->flags.is_wide || is_one};
     int code = is_one ? get_one(ctl, &channel, starts[0], &got) : CTL_OK;
     for (size_t i = 0; !is_one && code == CTL_OK && (i == 0 || i < ranges); i++)
         code = get_range(ctl, &channel, starts[i], ends[i], &got);
     if (code == CTL_OK && !ctl->flags.is_raw)
         code = show_got(ctl, &got);
+
     client_table_free(got.table);
     buf_done(&got.messages);
     buf_done(&got.deleted);

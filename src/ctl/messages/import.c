@@ -42,6 +42,7 @@ static void start_workers(struct import *import, size_t count)
         worker->sent_max = BATCH_MAX_MESSAGES;
         client_reply_init(&worker->reply);
         arena_init(&worker->arena);
+
         if (thread_start(&worker->thread, "import", import_run_worker, worker) != OK) {
             import_stop(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
             break;
@@ -62,14 +63,17 @@ static void free_target(void *target)
     free(target);
 }
 
+/* Tells the workers that the input has ended, waits until they have finished, and frees them. */
 static void end_workers(struct import *import)
 {
     mutex_lock(&import->mutex);
     import->is_closed = true;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
+
     for (struct import_worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
         thread_join(&worker->thread);
+
         struct import_batch *batches[] = {worker->filling, worker->waiting, worker->spare};
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
@@ -77,6 +81,7 @@ static void end_workers(struct import *import)
             buf_done(&batches[i]->text);
             free(batches[i]);
         }
+
         free_settings(&worker->limits);
         client_free(worker->client);
         client_reply_done(&worker->reply);
@@ -86,6 +91,7 @@ static void end_workers(struct import *import)
     }
 }
 
+/* Opens the file of the command line, or standard input, and starts the progress line. */
 static int open_input(struct ctl *ctl, struct import *import)
 {
     const char *name = ctl->words_count == 1 ? ctl->words[0] : "-";
@@ -96,6 +102,7 @@ static int open_input(struct ctl *ctl, struct import *import)
         if (import->in == NULL || file_size(name, &size, NULL) != OK)
             return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", name, strerror(errno));
     }
+
     client_progress_start(&import->progress, "import", size != 0 ? "bytes" : "lines", size, ctl->flags.is_quiet);
     return CTL_OK;
 }
@@ -107,14 +114,21 @@ static int run(struct import *import)
     arena_init(&import->arena);
     mutex_init(&import->mutex);
     cond_init(&import->changed);
+
     if (import_is_dry_run(import))
         import->blocks = ctl_import_blocks(import->ctl);
+
+    /* With --channel there is only one channel, and so only one worker could have lines. */
     start_workers(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
     import_read_all(import);
     end_workers(import);
+
+    /* The settings of the whole cluster come last, and are not set if any line has failed. */
     import_apply_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
+
     client_progress_end(&import->progress, progress_of(import));
     int code = import_report(import, started_ms);
+
     cond_done(&import->changed);
     mutex_done(&import->mutex);
     arena_done(&import->arena);
@@ -134,19 +148,23 @@ int ctl_run_import(struct ctl *ctl)
     bool is_fixed = ctl->flags.channel != NULL;
     if (is_fixed && ctl_parse_channel(ctl->flags.channel, &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
+
     if (is_fixed)
         ctl_channel_path(&channel, "/messages:batch", &path);
     else
         buf_append_string(&path, "/v1/messages:batch");
     if (ctl->flags.is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
+
     struct import *import = alloc_zero(sizeof(*import));
     import->ctl = ctl;
     import->path = buf_string(&path);
     import->fixed = is_fixed ? &channel : NULL;
+
     int code = open_input(ctl, import);
     if (code == CTL_OK)
         code = run(import);
+
     if (import->in != NULL && import->in != stdin)
         fclose(import->in);
     buf_done(&path);

@@ -38,10 +38,10 @@ struct import_item {
     struct range seqs; /* start is 0 if the line has no seq */
     struct import_position import_position;
     struct fingerprint fingerprint;
-    uint64_t time_ms; /* 0: none */
-    bool is_hole, is_retimed;
-    bool is_blocked; /* the sender is blocked; set only in a dry run */
-    bool is_settled; /* the line's outcome has been counted */
+    uint64_t time_ms;         /* 0: none */
+    bool is_hole, is_retimed; /* is_retimed: the import has given the line another time than its own */
+    bool is_blocked;          /* the sender is blocked; set only in a dry run */
+    bool is_settled;          /* the line's outcome has been counted */
 };
 
 /* A line that is kept back until a line of its channel has a later timestamp: see must_wait in import_input.c. */
@@ -52,10 +52,12 @@ struct waiting_line {
     char text[]; /* the JSON object, without its closing brace */
 };
 
-/* A channel of the input. */
+/* A channel of the input. A "stray line" is a failed line whose channel is unknown: see track_stray_line in
+ * import_input.c. */
 struct import_target {
     struct ctl_channel channel;
     struct import_worker *worker;
+
     /* Used only by the main thread: */
     struct import_target *next;
     uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
@@ -64,10 +66,11 @@ struct import_target {
     struct waiting_line *waiting, *last_waiting; /* owned */
     bool has_begun;                              /* `waiting` has been flushed once */
     uint64_t first_ms;                           /* its first timestamp; 0: none yet */
-    /* The number of a failed line whose channel is unknown, and on which import_position depends. 0: none. */
+    /* The number of the stray line on which import_position depends. 0: none. */
     uint64_t stray_line;
     uint64_t stray_ms; /* the latest time that such a line can have in this channel; 0: not known yet */
     bool is_stopped;   /* the lines after stray_line could not wait any longer, so no further lines are sent */
+
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
     struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
@@ -82,6 +85,7 @@ struct import_target {
     char id[];
 };
 
+/* Lines that the main thread hands to a worker together. `text` has their JSON, as it will be sent. */
 struct import_batch {
     struct buf text;
     struct import_item items[BATCH_MAX_MESSAGES];
@@ -100,20 +104,25 @@ struct deferred_settings {
     uint32_t count, capacity;
 };
 
-/* The outcome of a line. STORED: a new message. OTHER_STORED: a new hole or setting. KNOWN: the server already had
- * the line. The array `notes` in import_results.c explains RETIMED to BLOCKED. A RETIMED line is also counted as STORED, and a
- * DIFFERENT line as KNOWN. */
+/* The outcome of a line:
+ * - STORED: a new message.
+ * - OTHER_STORED: a new hole or setting.
+ * - KNOWN: the server already had the line.
+ * - RETIMED to BLOCKED: the array `notes` in import_results.c explains them.
+ * A RETIMED line is also counted as STORED, and a DIFFERENT line as KNOWN. */
 enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
 
+/* A thread with its own connection. It has two batches: the main thread fills one, while the worker sends the other. */
 struct import_worker {
     struct import *import; /* borrowed */
     struct thread thread;
     struct client *client;                /* owned */
     struct import_batch *filling;         /* owned; the batch that the main thread is filling */
-    struct import_batch *waiting, *spare; /* owned; under import->mutex */
+    struct import_batch *waiting, *spare; /* owned; under import->mutex. waiting: handed over; spare: empty */
     /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
      * it after import->is_closed is set. */
     struct deferred_settings limits;
+
     /* Used only by the worker's thread: */
     struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
     size_t sent_count, sent_max;
@@ -128,6 +137,7 @@ struct import {
     struct import_worker workers[WORKERS_MAX];
     size_t workers_count;
     struct client_progress progress;
+
     /* Used only by the main thread: */
     FILE *in;
     uint64_t line, bytes;                             /* read so far */
@@ -142,13 +152,14 @@ struct import {
         uint32_t count, capacity;
     } strays;
     uint64_t last_sent_line; /* the last line without a seq that was given to a worker */
-    /* Consecutive lines that were not sent because the line `stopped_by` has failed (see target.stray_line), and that are
-     * not reported yet. start 0: none. */
+    /* Consecutive lines that were not sent because the stray line `stopped_by` has failed, and that are not reported
+     * yet. If start is 0, there are none. */
     struct range unsent;
     uint64_t stopped_by;
     struct buf text;
     struct arena arena;
 
+    /* The mutex protects the members below it. */
     struct mutex mutex;
     struct cond changed;
     bool is_closed, is_broken;
@@ -166,6 +177,7 @@ static inline bool import_is_dry_run(const struct import *import)
     return import->ctl->flags.is_dry_run;
 }
 
+/* Returns how much was read: bytes if the size of the input is known, and otherwise lines. */
 static inline uint64_t progress_of(const struct import *import)
 {
     return import->progress.total != 0 ? import->bytes : import->line;

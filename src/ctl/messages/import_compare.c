@@ -24,6 +24,7 @@ struct fingerprint import_fingerprint(const struct jvalue *message, struct arena
 {
     struct bytes client_msg_no = client_json_text_of(client_json_find(message, "client_msg_no"));
     uint64_t sender = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
+
     /* The lowest bit is set, because 0 means none. */
     struct fingerprint ret = {.text = hash64_of_pair(~sender, payload_text(message, arena)) | 1};
     if (client_msg_no.len > 0)
@@ -48,22 +49,26 @@ static struct jvalue *get(struct import_worker *worker, struct import_item *item
     struct jvalue *ret = NULL;
     struct client_reply reply;
     client_reply_init(&reply);
+
     for (unsigned tries = 1; ret == NULL && !import_is_broken(worker->import); tries++) {
         struct why why = {0};
         int status = client_call(worker->client, &request, &reply, &why) == OK ? reply.status : 0;
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
             break;
+
         buf_clear(&worker->problem);
         if (status == 0 || status == 200)
             buf_append_string(&worker->problem, why.text);
         else
             client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
+
         if (!import_is_transient(status)) {
             fail_unread(worker, item);
             break;
         }
         import_pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
     }
+
     client_reply_done(&reply);
     buf_done(path);
     return ret;
@@ -104,9 +109,11 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
+
         struct jvalue *page = get(worker, item, &path);
         if (page == NULL)
             return false;
+
         uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored, item->target);
         more = client_json_bool(page, "more", false) && next_seq > from_seq;
         from_seq = next_seq;
@@ -122,6 +129,7 @@ bool import_read_end(struct import_worker *worker, struct import_item *item)
     struct buf path = BUF_INIT;
     ctl_channel_path(&target->channel, "", &path);
     struct jvalue *channel = get(worker, item, &path);
+
     const struct jvalue *position = client_json_find(channel, "import_position");
     target->end.is_read = channel != NULL;
     target->end.last_seq = client_json_u64(channel, "last_seq", 0);
@@ -148,6 +156,7 @@ static enum outcome match_stored(struct map *stored, struct fingerprint line)
             return DELETED;
         return stored_text == (uintptr_t)line.text ? KNOWN : DIFFERENT;
     }
+
     uintptr_t unmatched = (uintptr_t)map_find_u64(stored, line.text);
     if (unmatched == 0)
         return DELETED;
@@ -167,11 +176,13 @@ void import_settle_old(struct import_worker *worker, struct import_item *item)
         if (!import_read_end(worker, item))
             return;
     }
+
     if (target->stored == NULL && !read_stored(worker, item))
         return;
     import_settle(worker, item, match_stored(target->stored, item->fingerprint));
 }
 
+/* Returns the outcome of a line that was new to the server. The parameters are those of import_settle_new. */
 static enum outcome outcome_of_new(const struct import_item *item, bool is_blocked, uint64_t stored_ms)
 {
     if (item->is_hole)
@@ -212,11 +223,14 @@ static const char *predict_refusal(const struct import_item *item)
     return NULL;
 }
 
+/* In a dry run, predicts the outcome of a new line. The end of the channel advances even if the line would be
+ * refused, so that the later lines are judged as if it had been corrected. */
 static void predict_new(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
     const char *refusal = predict_refusal(item);
     target->end.last_seq = import_has_seq(item) ? item->seqs.end : target->end.last_seq + 1;
+
     if (refusal != NULL) {
         item->is_settled = true;
         import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, refusal);
@@ -229,6 +243,7 @@ void import_predict(struct import_worker *worker, struct import_item *item)
 {
     if (!item->target->end.is_read && !import_read_end(worker, item))
         return;
+
     if (is_new(item))
         predict_new(worker, item);
     else if (item->is_hole)

@@ -23,6 +23,7 @@ static bool hand_over(struct import *import, struct import_worker *worker)
     mutex_lock(&import->mutex);
     while (worker->filling->count > 0 && worker->waiting != NULL && !import->is_broken)
         cond_wait(&import->changed, &import->mutex);
+
     bool ret = !import->is_broken;
     if (ret && worker->filling->count > 0) {
         worker->waiting = worker->filling;
@@ -31,6 +32,7 @@ static bool hand_over(struct import *import, struct import_worker *worker)
         cond_broadcast(&import->changed);
     }
     mutex_unlock(&import->mutex);
+
     client_progress_set(&import->progress, progress_of(import));
     return ret;
 }
@@ -43,6 +45,7 @@ static enum err read_channel(const struct import *import, const struct jvalue *l
         *ret = (struct channel){import->fixed->type, bytes_of_string(import->fixed->id)};
         return channel_check(*ret, why);
     }
+
     const struct jvalue *id = jvalue_find(line, "channel_id");
     uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
     *ret = (struct channel){(uint8_t)type, client_json_text_of(id)};
@@ -60,6 +63,7 @@ static struct import_target *target_of(struct import *import, const struct jvalu
     struct channel channel;
     if (read_channel(import, line, &channel, why) != OK)
         return NULL;
+
     uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
     memcpy(key + 1, channel.id.data, channel.id.len);
     struct import_target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
@@ -67,7 +71,10 @@ static struct import_target *target_of(struct import *import, const struct jvalu
         target = alloc_zero(sizeof(*target) + channel.id.len + 1);
         memcpy(target->id, channel.id.data, channel.id.len);
         target->channel = (struct ctl_channel){channel.type, target->id};
+
+        /* New channels go to the workers in turn. */
         target->worker = &import->workers[map_count(import->targets) % import->workers_count];
+
         if (import->first_target == NULL)
             import->first_target = target;
         else
@@ -78,8 +85,8 @@ static struct import_target *target_of(struct import *import, const struct jvalu
     return target;
 }
 
-/* Whether a member of a line stays out of the request. An export has members that a request may not have, and for
- * others the import supplies its own value. */
+/* Returns whether a member of a line is left out of the request. An export has members that a request may not have.
+ * For other members, the import supplies its own value. */
 static bool is_omitted(const struct import *import, const struct import_item *item, const struct jvalue *member)
 {
     if (words_has("message_id", member->key))
@@ -103,6 +110,7 @@ static void write_members(struct import *import, const struct jvalue *line, cons
     JSON_EACH (member, line) {
         if (is_omitted(import, item, member))
             continue;
+
         jwrite_comma(out);
         jwrite_string(out, member->key);
         buf_append_string(out, ":");
@@ -112,16 +120,19 @@ static void write_members(struct import *import, const struct jvalue *line, cons
         else
             buf_append_bytes(out, member->raw);
     }
+
     if (!import_has_seq(item) && !item->is_hole)
         buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
                    (unsigned long long)item->import_position.time_ms, (unsigned long long)item->import_position.count);
 }
 
+/* Reports the lines in import->unsent as failed, if there are any. */
 static void report_unsent(struct import *import)
 {
     char text[128];
     if (import->unsent.start == 0)
         return;
+
     snprintf(text, sizeof(text), "not stored, because line %llu has failed, and may be of the same channel",
              (unsigned long long)import->stopped_by);
     import_fail_lines(import, import->unsent.start, import->unsent.end, CTL_REFUSED, text);
@@ -135,6 +146,7 @@ static void leave_unsent(struct import *import, const struct import_item *item)
     bool extends_range = import->unsent.end + 1 == item->line && import->stopped_by == stray_line;
     if (!extends_range)
         report_unsent(import);
+
     if (import->unsent.start == 0)
         import->unsent.start = item->line;
     import->unsent.end = item->line;
@@ -150,6 +162,7 @@ static bool add_item(struct import *import, struct import_item item, struct byte
         worker->filling->count == import->ctl->flags.batch || worker->filling->text.len + text.len > BATCH_MAX_BYTES;
     if (is_full && !hand_over(import, worker))
         return false;
+
     struct import_batch *batch = worker->filling;
     item.text.start = batch->text.len;
     buf_append_bytes(&batch->text, text);
@@ -180,6 +193,7 @@ static bool add_waiting(struct import *import, struct import_target *target)
             leave_unsent(import, &one->item);
         else
             ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
+
         import->waiting_bytes -= sizeof(*one) + one->len;
         target->waiting = one->next;
         free(one);
@@ -187,6 +201,7 @@ static bool add_waiting(struct import *import, struct import_target *target)
     return ret;
 }
 
+/* Appends a copy of the line to the waiting lines of its channel. */
 static void keep_waiting(struct import *import, const struct import_item *item, struct bytes text)
 {
     struct import_target *target = item->target;
@@ -194,6 +209,7 @@ static void keep_waiting(struct import *import, const struct import_item *item, 
     one->item = *item;
     one->len = text.len;
     memcpy(one->text, text.data, text.len);
+
     if (target->waiting == NULL)
         target->waiting = one;
     else
@@ -215,6 +231,7 @@ static uint64_t read_time(const struct jvalue *time)
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
     struct import_position *reached = &item->target->import_position;
+
     const struct jvalue *time = jvalue_find(line, "timestamp");
     bool has_time = time != NULL && time->kind != JVALUE_NULL;
     if (has_time)
@@ -222,6 +239,8 @@ static void set_import_position(const struct import *import, const struct jvalue
 
     /* A dry run reports a time in the future, and judges the later lines as if it had been corrected. */
     bool is_ignored = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
+
+    /* A later time starts a new count. Holes are not counted. */
     if (item->time_ms > reached->time_ms && !is_ignored)
         *reached = (struct import_position){item->time_ms, 0};
     if (!item->is_hole)
@@ -230,6 +249,8 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (item->target->first_ms == 0)
         item->target->first_ms = reached->time_ms;
 
+    /* The timestamps of a channel must not decrease. So a line with an earlier time, or a message without one, gets
+     * the latest time so far. */
     bool needs_time = !has_time && !item->is_hole;
     bool goes_back_in_time = item->time_ms != 0 && item->time_ms < reached->time_ms;
     item->is_retimed = needs_time || goes_back_in_time;
@@ -245,6 +266,7 @@ static struct import_item begin_item(struct import *import, const struct jvalue 
         hole = jvalue_find(line, "skipped_range");
     uint64_t seq = client_json_u64(line, "message_seq", 0);
     struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+
     if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
         item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
     return item;
@@ -257,13 +279,18 @@ static bool is_sender_blocked(const struct import *import, const struct jvalue *
     return map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
 }
 
-/* A stray line is a failed line whose channel is unknown. If it is of this channel and is corrected, the lines after it
- * count one more until the time passes its own, and the last of them would be stored again. Its own time is at most
- * that of the next line that has one. Notes whether the position of item depends on a stray line in this way. */
+/* Records whether the import position of item depends on a stray line, which is a failed line whose channel is
+ * unknown.
+ *
+ * The stray line may belong to this channel. If the user corrects it and imports again, the counts in the positions
+ * of the lines after it are one higher, and the last of these lines would be stored twice. This holds until a line
+ * has a later time than the stray line, because a later time starts a new count. */
 static void track_stray_line(const struct import *import, const struct import_item *item)
 {
     struct import_target *target = item->target;
     uint64_t stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
+
+    /* A new stray line has come since the previous line of this channel. */
     if (stray_line > target->last_line) {
         target->stray_ms = 0;
         if (target->stray_line == 0)
@@ -273,14 +300,17 @@ static void track_stray_line(const struct import *import, const struct import_it
     /* With --channel, the stray line is known to be of this channel, and stops it like any failed line. */
     if (item->is_retimed || import->fixed != NULL)
         return;
+
+    /* The time of the stray line is at most that of the next line that has one. A still later time ends the
+     * dependence. */
     if (target->stray_ms == 0)
         target->stray_ms = item->time_ms;
     else if (item->time_ms > target->stray_ms)
         target->stray_line = 0;
 }
 
-/* Whether the lines of this channel are kept back until one has a later timestamp: because they need that timestamp,
- * or because their import positions depend on a stray line. */
+/* Returns whether the lines of this channel are kept back until one has a later timestamp. They either need that
+ * timestamp, or their import positions depend on a stray line. No line waits if too many bytes are waiting. */
 static bool must_wait(const struct import *import, const struct import_target *target)
 {
     bool needs_time = target->import_position.time_ms == 0 && !target->has_begun;
@@ -311,6 +341,8 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
         keep_waiting(import, &item, buf_bytes(&import->text));
         return true;
     }
+
+    /* The lines that have waited go first, so that the channel keeps its order. */
     if (!add_waiting(import, target))
         return false;
     if (target->is_stopped) {
@@ -341,28 +373,32 @@ static void defer(struct import *import, struct bytes text, struct import_target
         refuse_line(import, target, &why);
         return;
     }
+
     list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
     list->items[list->count++] = one;
 }
 
-/* Sets a legal hold before the lines that follow it, whose ttls may have passed. Returns false, and stops the import, if
- * the hold is not set. */
+/* Sets a legal hold at once, because the messages that follow it may be past their ttl, and would expire without it.
+ * Returns false, and stops the import, if the hold is not set. */
 static bool take_hold(struct import *import, struct bytes text)
 {
     struct deferred_setting one = {.line = import->line};
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
     int code = CTL_LOCAL;
+
     if (jtree_parse(text, &one.json, &why) == OK) {
         setting.line = one.json;
         code = ctl_import_setting(&setting);
     }
+
     if (code == CTL_OK) {
         import_count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {
         import_fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
         import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
     }
+
     json_decref(one.json);
     buf_done(&setting.problem);
     return code == CTL_OK;
@@ -375,7 +411,7 @@ static bool is_setting(const struct jvalue *line, const char *member)
     return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
 }
 
-/* Returns the JSON object of a line, in import->arena, or NULL if the line is none. */
+/* Returns the JSON object of a line, allocated in import->arena. Returns NULL if the line is not such an object. */
 static const struct jvalue *parse_line(struct import *import, struct bytes text, struct why *why)
 {
     const struct jvalue *line = NULL;
@@ -404,12 +440,14 @@ static bool take_line(struct import *import, struct bytes text)
         refuse_line(import, NULL, &why);
         return true;
     }
+
     if (is_setting(line, "hold"))
         return take_hold(import, text);
     if (is_setting(line, "block") || is_setting(line, "rule")) {
         defer(import, text, NULL);
         return true;
     }
+
     struct import_target *target = target_of(import, line, &why);
     if (target == NULL) {
         refuse_line(import, NULL, &why);
@@ -436,6 +474,7 @@ static struct bytes trim_line(const char *raw, size_t len, bool is_first)
     bool has_byte_order_mark = is_first && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
     size_t start = has_byte_order_mark ? 3 : 0;
     start += strspn(raw + start, " \t\r\n");
+
     if (start == len)
         return BYTES_NONE;
     size_t end = raw[len - 1] == '\n' ? len - 1 : len;
@@ -447,6 +486,7 @@ void import_read_all(struct import *import)
     char *raw = NULL;
     size_t raw_size = 0;
     ssize_t len;
+
     while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
         import->line++;
         import->bytes += (uint64_t)len;
@@ -456,8 +496,11 @@ void import_read_all(struct import *import)
         if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all(import))
             break;
     }
+
     if (len < 0 && !feof(import->in))
         import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+
+    /* No later timestamp can come, so the lines that still wait are sent or reported. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)
         add_waiting(import, target);
     report_unsent(import);

@@ -38,6 +38,7 @@ void import_count(struct import *import, uint64_t line, enum outcome outcome)
     import->counts[outcome]++;
     import->counts[STORED] += outcome == RETIMED;
     import->counts[KNOWN] += outcome == DIFFERENT;
+
     if (import_is_dry_run(import) && notes[outcome] != NULL)
         fprintf(stderr, "line %llu would be %s\n", (unsigned long long)line, notes[outcome]);
     mutex_unlock(&import->mutex);
@@ -49,6 +50,7 @@ void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int
     import->counts[FAILED] += last - first + 1;
     if (import->code == CTL_OK)
         import->code = code;
+
     if (first == last)
         ctl_print_stderr("line %llu: %s\n", (unsigned long long)first, text);
     else
@@ -81,6 +83,7 @@ static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
                      {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
                      {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
                      {"elapsed_ms", jtree_u64(elapsed_ms)}));
+
     int code = ctl_write_json(import->ctl, buf_bytes(&out), NULL);
     buf_done(&out);
     return code;
@@ -91,23 +94,27 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
     char others[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
     const uint64_t *counts = import->counts;
     struct buf out = BUF_INIT;
+
     buf_printf(&out, "%s %s", import_is_dry_run(import) ? "dry run: would store" : "stored",
                client_plural(counts[STORED], "message").text);
     if (counts[OTHER_STORED] > 0)
         buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], others),
                    counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
+
     buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
                client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
                (unsigned long long)counts[FAILED]);
     return ctl_write_take(&out);
 }
 
+/* Prints how many messages have each of the outcomes in `notes`. */
 static void print_notes(const struct import *import)
 {
     for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++) {
         uint64_t count = import->counts[outcome];
         if (count == 0)
             continue;
+
         const char *verb = count == 1 ? "was" : "were";
         if (import_is_dry_run(import))
             verb = "would be";
@@ -115,7 +122,8 @@ static void print_notes(const struct import *import)
     }
 }
 
-/* Names each channel that a failed line has stopped. Returns whether there is one. */
+/* Prints a line for each channel that has stopped. Returns whether one of them has stopped at a failed line of its
+ * own. */
 static bool print_stopped_channels(const struct import *import)
 {
     bool ret = false;
@@ -148,11 +156,13 @@ static void print_advice(const struct import *import)
 
 int import_report(struct import *import, uint64_t started_ms)
 {
+    /* One is added because the rate is divided by this time. */
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
     int written = import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);
     print_notes(import);
     if (!import_is_dry_run(import))
         print_advice(import);
+
     if (import->is_broken)
         ctl_fail(import->code, "stopped; to continue, repeat the command");
     if (import->code != CTL_OK)

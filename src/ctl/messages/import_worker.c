@@ -17,10 +17,13 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     client_print_problem(status, problem, &worker->problem);
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
+
     if (!import_is_dry_run(worker->import)) {
         target->failed_line = item->line;
         return;
     }
+
+    /* A dry run advances the end of the channel, so that the seq of the next line still counts as the next one. */
     if (!import_has_seq(item))
         return;
     if (!target->end.is_read && !import_read_end(worker, item))
@@ -28,7 +31,8 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
-/* A line before the failed one is still sent: the server may have refused it only because of another channel. */
+/* Returns whether a line has no outcome yet, and comes after the failed line of its channel. A line before the
+ * failed one is still sent: the server may have refused it only because of another channel. */
 static bool is_stopped(const struct import_item *item)
 {
     uint64_t failed_line = item->target->failed_line;
@@ -52,9 +56,11 @@ static void fail_stopped(struct import_worker *worker, struct import_batch *batc
         item->is_settled = true;
         if (first == 0)
             first = item->line;
+
         bool has_next = i + 1 < batch->count;
         if (has_next && is_stopped(next) && is_next_line(item, next))
             continue;
+
         buf_clear(&worker->problem);
         buf_printf(&worker->problem, "not stored, because line %llu of the same channel has failed",
                    (unsigned long long)item->target->failed_line);
@@ -63,6 +69,7 @@ static void fail_stopped(struct import_worker *worker, struct import_batch *batc
     }
 }
 
+/* Returns the first line of *rest without its newline, and removes it from *rest. */
 static struct bytes next_line(struct bytes *rest)
 {
     const uint8_t *end = rest->len > 0 ? memchr(rest->data, '\n', rest->len) : NULL;
@@ -73,6 +80,8 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
+/* Counts the outcome of a line that the server has accepted. A new line that is deleted at once is one of a blocked
+ * sender. A duplicate without a seq is a line that the server has skipped because of its import position. */
 static void take_result(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
     bool is_deleted = client_json_bool(result, "is_deleted", false);
@@ -94,13 +103,18 @@ static void take_result_line(struct import_worker *worker, struct import_item *i
     arena_clear(&worker->arena);
     if (jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
-    /* fail_stopped reports it. A line that this request has stored is still counted. */
+
+    /* If the channel has stopped, fail_stopped reports the line. But a line that this request has stored (201) is
+     * still counted. */
     if (is_stopped(item) && status != 201)
         return;
+
     if (status == 200 || status == 201) {
         take_result(worker, item, result);
         return;
     }
+
+    /* A line that gets no outcome here is sent again. */
     if (import_is_transient(status)) {
         buf_clear(&worker->problem);
         client_print_problem(status, line, &worker->problem);
@@ -128,15 +142,18 @@ static void take_refusal(struct import_worker *worker)
         import_stop(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
         return;
     }
+
     if (worker->sent_count == 1) {
         fail_item(worker, worker->sent[0], reply->status, buf_bytes(&reply->body));
         return;
     }
+
     /* Halve the request until the bad line is alone. */
     worker->sent_max = worker->sent_count / 2;
     worker->sent_count = 0; /* retry at once with the smaller request */
 }
 
+/* Sends worker->body once, and processes the reply. After a failure, worker->problem has the reason. */
 static void send_items(struct import_worker *worker)
 {
     struct client_reply *reply = &worker->reply;
@@ -147,16 +164,21 @@ static void send_items(struct import_worker *worker)
                                      .accept = "application/x-ndjson",
                                      .body = buf_bytes(&worker->body),
                                      .may_repeat = true};
+
     buf_clear(&worker->problem);
     if (client_call(worker->client, &request, reply, &why) != OK) {
         buf_append_string(&worker->problem, why.text);
         return;
     }
+
     if (reply->status == 200) {
         take_results(worker);
+
+        /* take_refusal may have lowered the limit. It grows again with each request that succeeds. */
         worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
         return;
     }
+
     client_print_problem(reply->status, buf_bytes(&reply->body), &worker->problem);
     if (!import_is_transient(reply->status))
         take_refusal(worker);
@@ -166,6 +188,7 @@ static void send_items(struct import_worker *worker)
 static bool select_items(struct import_worker *worker, struct import_batch *batch)
 {
     fail_stopped(worker, batch);
+
     buf_clear(&worker->body);
     worker->sent_count = 0;
     for (struct import_item *item = batch->items; item < batch->items + batch->count; item++) {
@@ -177,10 +200,13 @@ static bool select_items(struct import_worker *worker, struct import_batch *batc
     return worker->sent_count > 0;
 }
 
+/* Sends the batch until each line has an outcome, or the import stops. */
 static void send_batch(struct import_worker *worker, struct import_batch *batch)
 {
     for (unsigned tries = 0; !import_is_broken(worker->import) && select_items(worker, batch);) {
         send_items(worker);
+
+        /* Only attempts without progress count towards the limit. sent_count is 0 if the request must be split. */
         bool has_advanced = worker->sent_count == 0 || worker->sent[0]->is_settled;
         if (has_advanced)
             tries = 0;
@@ -189,7 +215,8 @@ static void send_batch(struct import_worker *worker, struct import_batch *batch)
     }
 }
 
-/* target: NULL for a setting of the whole cluster. */
+/* Returns whether a line of the channel has failed, or was not sent. target is NULL for a setting of the whole
+ * cluster. */
 static bool has_failed_lines(const struct import_target *target)
 {
     if (target == NULL)
@@ -203,17 +230,20 @@ void import_apply_settings(struct import *import, struct client *client, const s
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
+
     for (size_t i = 0; i < list->count && !import_is_broken(import);) {
         const struct deferred_setting *one = &list->items[i];
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
         setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
         setting.must_wait = must_wait || has_failed_lines(one->target);
+
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
             import_pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
             continue;
         }
+
         if (code == CTL_OK)
             import_count(import, one->line, setting.is_known ? KNOWN : OTHER_STORED);
         else
@@ -221,6 +251,7 @@ void import_apply_settings(struct import *import, struct client *client, const s
         tries = 0;
         i++;
     }
+
     map_free(setting.blocks, NULL);
     buf_done(&setting.problem);
 }
@@ -243,6 +274,7 @@ static void return_batch(struct import_worker *worker, struct import_batch *batc
     struct import *import = worker->import;
     buf_clear(&batch->text);
     batch->count = 0;
+
     mutex_lock(&import->mutex);
     worker->waiting = NULL;
     worker->spare = batch;
@@ -258,5 +290,7 @@ void import_run_worker(void *arg)
         send_batch(worker, batch);
         return_batch(worker, batch);
     }
+
+    /* The limits come last, because they could delete messages of the input. */
     import_apply_settings(worker->import, worker->client, &worker->limits, false);
 }

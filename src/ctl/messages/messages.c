@@ -26,11 +26,13 @@ static int read_stdin(struct buf *out)
 
 /* ---- send ------------------------------------------------------------------------------------ */
 
-/* Appends the payload as a member of the body: JSON unchanged, everything else as a string. */
+/* Opens the JSON object of a request, and appends the payload and its encoding. A JSON payload is copied unchanged,
+ * and any other becomes a string. */
 static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *body)
 {
     const char *encoding = ctl->flags.encoding != NULL ? ctl->flags.encoding : "utf8";
     struct why why = {0};
+
     buf_append_string(body, "{\"payload\":");
     if (strcmp(encoding, "json") == 0) {
         struct jvalue *node = NULL;
@@ -50,6 +52,7 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
         base64_append(body, payload);
         buf_append_string(body, "\"");
     }
+
     buf_printf(body, ",\"payload_encoding\":\"%s\"", encoding);
     return CTL_OK;
 }
@@ -63,6 +66,7 @@ static int begin_body(struct ctl *ctl, const char *word, struct buf *body)
         code = read_stdin(&text);
     else
         buf_append_string(&text, word);
+
     if (code == CTL_OK)
         code = append_payload(ctl, buf_bytes(&text), body);
     buf_done(&text);
@@ -75,6 +79,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
     struct why why = {0};
     if (client_json_read(buf_bytes(&reply->body), &node, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply->server, why.text);
+
     int code = CTL_OK;
     if (ctl->is_json) {
         code = ctl_write_json(ctl, node->raw, NULL);
@@ -85,6 +90,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
                    client_json_bool(node, "duplicate", false) ? ", already stored" : "");
         code = ctl_write_take(&out);
     }
+
     client_json_free(node);
     return code;
 }
@@ -98,6 +104,7 @@ int ctl_run_send(struct ctl *ctl)
     client_reply_init(&reply);
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
+
     int code = begin_body(ctl, ctl->words[1], &body);
     if (code == CTL_OK) {
         if (ctl->flags.from_uid != NULL)
@@ -109,6 +116,8 @@ int ctl_run_send(struct ctl *ctl)
         if (ctl->flags.has_expected_last_seq)
             jwrite_member_u64(&body, "expected_last_seq", ctl->flags.expected_last_seq);
         buf_append_string(&body, "}");
+
+        /* A retry is safe only with a client_msg_no, by which the server recognizes a message that it has stored. */
         ctl_channel_path(&channel, "/messages", &path);
         const struct client_request request = {.method = CLIENT_POST,
                                                .path = buf_string(&path),
@@ -117,8 +126,10 @@ int ctl_run_send(struct ctl *ctl)
                                                .may_repeat = ctl->flags.client_msg_no != NULL};
         code = ctl_call(ctl, &request, &reply);
     }
+
     if (code == CTL_OK)
         code = show_sent(ctl, &reply);
+
     client_reply_done(&reply);
     buf_done(&path);
     buf_done(&body);
@@ -127,6 +138,7 @@ int ctl_run_send(struct ctl *ctl)
 
 /* ---- edit ------------------------------------------------------------------------------------ */
 
+/* Reads the current version of the message at path. A message that was never edited has version 1. */
 static int get_version(struct ctl *ctl, const char *path, uint64_t *ret)
 {
     struct jvalue *message = NULL;
@@ -143,6 +155,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     struct buf out = BUF_INIT;
     if (jtree_parse(buf_bytes(&reply->body), &node, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
+
     bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(node, "purged_everywhere", true);
     if (ctl->is_json)
         ctl_append_tree(ctl, node, NULL, &out);
@@ -150,6 +163,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
         buf_printf(&out, "version %llu%s%s, delete %s\n", (unsigned long long)jtree_get_u64(node, "version", 0),
                    jtree_get_bool(node, "duplicate", false) ? ", already stored" : "",
                    is_purging ? ", purge pending" : "", jtree_get_text(node, "delete_id", "?"));
+
     json_decref(node);
     return ctl_write_take(&out);
 }
@@ -165,12 +179,16 @@ int ctl_run_edit(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (seq != end)
         return ctl_fail(CTL_USAGE, "edit needs one seq, not a range");
+
     struct buf path = BUF_INIT, body = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
     ctl_channel_path(&channel, "/messages", &path);
     buf_printf(&path, "/%llu", (unsigned long long)seq);
+
     int code = begin_body(ctl, ctl->words[2], &body);
+
+    /* The edit always names the version that it replaces, so that repeating the request cannot apply it twice. */
     if (code == CTL_OK && version == 0)
         code = get_version(ctl, buf_string(&path), &version);
     if (code == CTL_OK) {
@@ -182,6 +200,7 @@ int ctl_run_edit(struct ctl *ctl)
         if (flags->operator_name != NULL)
             jwrite_member_text(&body, "operator", flags->operator_name);
         buf_append_string(&body, "}");
+
         const struct client_request request = {.method = CLIENT_PUT,
                                                .path = buf_string(&path),
                                                .content_type = "application/json",
@@ -189,8 +208,10 @@ int ctl_run_edit(struct ctl *ctl)
                                                .may_repeat = true};
         code = ctl_call(ctl, &request, &reply);
     }
+
     if (code == CTL_OK)
         code = show_edited(ctl, &reply);
+
     client_reply_done(&reply);
     buf_done(&path);
     buf_done(&body);
@@ -204,14 +225,17 @@ struct channels {
     struct buf json; /* the list as JSON text: a tree of all channels would be much larger */
 };
 
+/* Adds a channel both to the table and to the JSON list. */
 static int add_channel(const json_t *channel, void *arg)
 {
     struct channels *channels = arg;
     struct client_table *table = channels->table;
     struct buf time = BUF_INIT;
     char size[CLIENT_COUNT_SIZE];
+
     jwrite_comma(&channels->json);
     jtree_append(&channels->json, channel);
+
     client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(channel, "channel_type", 0),
                       jtree_get_text(channel, "channel_id", "?"));
     ctl_add_u64(table, channel, "slot");
@@ -233,16 +257,19 @@ static int show_channels(struct ctl *ctl, const char *path)
     struct channels channels = {.table = client_table_new(heads, ARRAY_LEN(heads))};
     struct buf out = BUF_INIT;
     bool more = false;
+
     buf_append_string(&channels.json, "{\"channels\":[");
     int code = ctl_each(ctl, path, "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX, add_channel,
                         &channels, &more);
     buf_printf(&channels.json, "],\"more\":%s}", more ? "true" : "false");
+
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&channels.json), "channels", &out);
     else
         client_table_print(channels.table, &out);
     if (code == CTL_OK)
         code = ctl_write(buf_bytes(&out));
+
     client_table_free(channels.table);
     buf_done(&channels.json);
     buf_done(&out);
@@ -263,6 +290,7 @@ int ctl_run_channel_list(struct ctl *ctl)
         client_url_append_query(&path, "include_empty", "false");
     if (ctl->flags.has_slot)
         client_url_append_query_u64(&path, "slot", ctl->flags.slot);
+
     int code =
         ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path), "channels") : show_channels(ctl, buf_string(&path));
     buf_done(&path);

@@ -21,13 +21,14 @@ static json_t *members_of(const json_t *object, const char *prefix)
     return ret;
 }
 
+/* Returns a new object with the retention limits in a reply, whose names all begin with "max_". */
 static json_t *limits_of(const json_t *reply)
 {
     return members_of(reply, "max_");
 }
 
-/* Converts a rule or a hold from the form of a reply to that of a request, where one for all channels needs
- * "all": true. */
+/* Converts a rule or a hold from the form of a reply to that of a request. In a request, one that applies to all
+ * channels needs "all": true. */
 static json_t *rule_of(const json_t *reply)
 {
     json_t *ret = members_of(reply, "");
@@ -37,6 +38,7 @@ static json_t *rule_of(const json_t *reply)
     return ret;
 }
 
+/* Like rule_of, but also removes the members of a hold that the server sets itself. */
 static json_t *hold_of(const json_t *reply)
 {
     json_t *ret = rule_of(reply);
@@ -63,11 +65,13 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     ctl_channel_path(channel, "/retention", &path);
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
+
     int code = listed != NULL ? CTL_OK : ctl_get(ctl, buf_string(&path), &reply);
     json_t *limits = limits_of(listed != NULL ? json_object_get(listed, "retention") : reply);
     if (json_object_size(limits) > 0)
         add_line(out, JTREE_OBJECT({"channel_type", jtree_u64(channel->type)}, {"channel_id", jtree_text(channel->id)},
                                    {"retention", json_incref(limits)}));
+
     json_decref(limits);
     json_decref(reply);
     buf_done(&path);
@@ -93,6 +97,8 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
     json_t *reply = NULL;
     int status = ctl_ask(ctl, holds_path, &reply);
     *ret_is_denied = status == 403;
+
+    /* ctl_ask prints no errors. After a failure, ctl_get repeats the request, and prints the error. */
     int code = status == 200 || *ret_is_denied ? CTL_OK : ctl_get(ctl, holds_path, &reply);
 
     JTREE_EACH (item, json_object_get(reply, "holds"))
@@ -106,12 +112,14 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     struct buf path = BUF_INIT;
     json_t *reply = NULL, *rules = NULL;
     int code = CTL_OK;
+
     while (code == CTL_OK && next_blocks_page(&reply, &path)) {
         code = ctl_get(ctl, buf_string(&path), &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
             add_line(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
     }
     buf_done(&path);
+
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/retention", &rules);
     JTREE_EACH (item, json_object_get(rules, "rules"))
@@ -143,21 +151,25 @@ static int call(struct ctl_setting *setting, enum client_method method, const ch
                                            .content_type = body != NULL ? "application/json" : NULL,
                                            .body = buf_bytes(&text),
                                            .may_repeat = true};
+
     client_reply_init(&reply);
     enum err err = client_call(setting->client, &request, &reply, &why);
     if (err == OK && reply.status < 300 && ret_reply != NULL)
         err = jtree_parse(buf_bytes(&reply.body), ret_reply, &why);
+
     int code =
         err != OK || reply.status >= 500 || reply.status == 429 ? CTL_UNREACHABLE : ctl_code_of_status(reply.status);
     if (err != OK)
         buf_append_string(&setting->problem, why.text);
     else if (code != CTL_OK)
         client_print_problem(reply.status, buf_bytes(&reply.body), &setting->problem);
+
     client_reply_done(&reply);
     buf_done(&text);
     return code;
 }
 
+/* Sends a write, except in a dry run. */
 static int change(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body)
 {
     return setting->is_dry_run ? CTL_OK : call(setting, method, path, body, NULL);
@@ -187,14 +199,17 @@ static int compare(struct ctl_setting *setting, json_t *present, const json_t *w
     {
         is_same = is_same && is_same_value(name, value, json_object_get(present, name));
     }
+
     setting->is_known = json_object_size(present) > 0;
     json_decref(given);
     json_decref(present);
+
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
     return setting->must_wait && !setting->is_dry_run ? refuse(setting, MUST_WAIT) : CTL_OK;
 }
 
+/* Refuses limits for a channel that has messages after those of the import, because the limits could delete them. */
 static int check_last_seq(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -208,6 +223,7 @@ static int check_last_seq(struct ctl_setting *setting)
     return code;
 }
 
+/* Sets the limits of setting->channel, unless it already has some. */
 static int import_limits(struct ctl_setting *setting, const json_t *wanted)
 {
     struct buf path = BUF_INIT;
@@ -216,15 +232,18 @@ static int import_limits(struct ctl_setting *setting, const json_t *wanted)
     int code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
     if (code == CTL_OK)
         code = compare(setting, limits_of(reply), wanted);
+
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_last_seq(setting);
     if (code == CTL_OK && !setting->is_known)
         code = change(setting, CLIENT_PUT, buf_string(&path), wanted);
+
     json_decref(reply);
     buf_done(&path);
     return code;
 }
 
+/* Sends the rule as a dry run, and refuses it if it would delete messages at once. */
 static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *body)
 {
     json_t *reply = NULL;
@@ -233,6 +252,7 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     unsigned long long messages = jtree_get_u64(reply, "message_count", 0);
     json_object_del(body, "dry_run");
     json_decref(reply);
+
     if (code != CTL_OK || messages == 0)
         return code;
     buf_printf(&setting->problem, "the rule would delete %s now; --yes sets it",
@@ -245,63 +265,75 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
     const char *name = jtree_get_text(rule, "name", "");
     if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
         return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
+
     struct buf path = BUF_INIT;
     json_t *reply = NULL, *present = NULL, *body = members_of(rule, "");
     json_object_del(body, "name");
     buf_append_string(&path, "/v1/retention/");
     client_url_append_encoded(&path, bytes_of_string(name));
+
     int code = call(setting, CLIENT_GET, "/v1/retention", NULL, &reply);
     JTREE_EACH (item, json_object_get(reply, "rules"))
         if (present == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
             present = rule_of(item);
     if (code == CTL_OK)
         code = compare(setting, present, rule);
+
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_dry_run(setting, buf_string(&path), body);
     if (code == CTL_OK && !setting->is_known)
         code = change(setting, CLIENT_PUT, buf_string(&path), body);
+
     json_decref(body);
     json_decref(reply);
     buf_done(&path);
     return code;
 }
 
-/* The server refuses a hold whose name belongs to another one, and accepts a repetition. */
+/* Sets a legal hold. Unlike the other settings, it is not compared here: the server accepts a repetition, and
+ * refuses a different hold with the same name. */
 static int import_hold(struct ctl_setting *setting, const json_t *hold)
 {
     const char *name = jtree_get_text(hold, "name", "");
     if (*name == '\0' || json_object_get(hold, "dry_run") != NULL)
         return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
+
     struct buf path = BUF_INIT;
     json_t *reply = NULL, *body = members_of(hold, "");
     json_object_del(body, "name");
     buf_printf(&path, "%s/", holds_path);
     client_url_append_encoded(&path, bytes_of_string(name));
+
     int code = call(setting, CLIENT_GET, holds_path, NULL, &reply);
     setting->is_known = false;
     JTREE_EACH (item, json_object_get(reply, "holds"))
         setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
+
     json_object_set_new(body, "dry_run", json_boolean(setting->is_dry_run));
     if (code == CTL_OK)
         code = call(setting, CLIENT_PUT, buf_string(&path), body, NULL);
+
     json_decref(body);
     json_decref(reply);
     buf_done(&path);
     return code;
 }
 
+/* Reads the blocked users into setting->blocks. Only the keys of that map matter. */
 static int read_blocks(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
     struct map *blocks = map_new();
     json_t *reply = NULL;
     int code = CTL_OK;
+
     while (code == CTL_OK && next_blocks_page(&reply, &path)) {
         code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
             map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
     }
     buf_done(&path);
+
     if (code == CTL_OK)
         setting->blocks = blocks;
     else
@@ -325,12 +357,14 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     const char *user = jtree_get_text(block, "from_uid", "");
     if (*user == '\0' || json_object_size(block) != 1)
         return refuse(setting, "'block' must be an object with only 'from_uid'");
+
     int code = setting->blocks == NULL ? read_blocks(setting) : CTL_OK;
     setting->is_known = code == CTL_OK && map_find(setting->blocks, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->is_known)
         return code;
     if (setting->must_wait && !setting->is_dry_run)
         return refuse(setting, MUST_WAIT);
+
     json_t *body = JTREE_OBJECT({"from_uid", jtree_text(user)}, {"before", jtree_text("1970-01-01T00:00:01Z")},
                                 {"block", json_true()}, {"reason", jtree_text("import")});
     code = change(setting, CLIENT_POST, "/v1/messages:delete", body);
@@ -341,12 +375,15 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
 int ctl_import_setting(struct ctl_setting *setting)
 {
     const json_t *line = setting->line;
+
+    /* Besides the setting itself, the line may only name its channel. */
     size_t others = json_object_size(line) - 1;
     buf_clear(&setting->problem);
     if (setting->channel != NULL)
         others -= (json_object_get(line, "channel_type") != NULL) + (json_object_get(line, "channel_id") != NULL);
     if (others > 0)
         return refuse(setting, "a line with a setting has other members");
+
     if (setting->channel != NULL)
         return import_limits(setting, json_object_get(line, "retention"));
     if (json_object_get(line, "rule") != NULL)

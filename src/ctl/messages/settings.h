@@ -12,7 +12,8 @@
  * item from /v1/channels; if it is NULL, the limits are fetched. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 int ctl_export_settings(struct ctl *ctl, struct buf *out); /* the blocked users and the retention rules */
-/* Appends the legal holds, and prints errors. That needs the role admin. Without it, sets *ret_is_denied and succeeds. */
+/* Appends the legal holds, and prints errors. Reading them needs the role admin. Without that role, the function sets
+ * *ret_is_denied and succeeds. */
 int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and

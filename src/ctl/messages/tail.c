@@ -36,10 +36,12 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
         client_append_plain(buf_bytes(&line), &out);
         buf_done(&line);
     }
+
     buf_append_string(&out, "\n");
     tail->code = ctl_write_take(&out);
 }
 
+/* Shows a message, unless its seq was shown already. */
 static void show_message(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
@@ -49,6 +51,8 @@ static void show_message(struct tail_printer *tail, const struct jvalue *message
     write_message(tail, message);
 }
 
+/* Shows a range of seqs without messages. With JSON output, a skipped range is left out, because the server has sent
+ * nothing for it. */
 static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
 {
     struct buf out = BUF_INIT, seqs = BUF_INIT;
@@ -74,10 +78,12 @@ static void show_item(const struct ctl_item *item, void *arg)
         show_gap(tail, item);
 }
 
+/* Shows a page of stored messages, and saves the position from which the stream will continue. */
 static void show_page(struct tail_printer *tail, const struct jvalue *root)
 {
     ctl_each_seq(root, 0, show_item, tail);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
+
     /* After the last page, continue from the channel's last seq, which is higher if the newest messages are deleted. */
     uint64_t last = client_json_u64(root, "last_seq", 0);
     if (!client_json_bool(root, "more", false) && last > tail->seq)
@@ -100,6 +106,7 @@ static int show_newest(struct tail_printer *tail)
     bool more = true;
     int code = CTL_OK;
     tail->seq = flags->has_after_seq ? flags->after_seq : 0;
+
     while (code == CTL_OK && tail->code == CTL_OK && more) {
         buf_clear(&path);
         ctl_channel_path(&tail->channel, "/messages", &path);
@@ -108,9 +115,11 @@ static int show_newest(struct tail_printer *tail)
             client_url_append_query_u64(&path, "after_seq", tail->seq);
         add_consistency(tail, &path);
         code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
+
         /* Get further pages only with --after-seq. Without that flag, the member "more" means that there are older
          * messages. */
         more = flags->has_after_seq && !flags->has_limit && client_json_bool(root, "more", false);
+
         if (code == CTL_OK)
             show_page(tail, root);
         if (code == CTL_OK && !flags->has_after_seq)
@@ -118,6 +127,7 @@ static int show_newest(struct tail_printer *tail)
         client_json_free(root);
         root = NULL;
     }
+
     buf_done(&path);
     return code == CTL_OK ? tail->code : code;
 }
@@ -145,6 +155,7 @@ static void take_event(struct tail_printer *tail)
         tail->code = ctl_fail(CTL_REFUSED, "an event of the stream is %s", why.text);
         return;
     }
+
     const char *kind = client_json_text(event, "event", "");
     const struct jvalue *data = client_json_find(event, "data");
     if (strcmp(kind, "message") == 0)
@@ -153,10 +164,12 @@ static void take_event(struct tail_printer *tail)
         write_message(tail, data);
     else if (strcmp(kind, "delete") == 0)
         show_delete(tail, data);
+
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(event, "id", ""));
     client_json_free(event);
 }
 
+/* Splits the stream into lines. Returns false, which ends the transfer, after an error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct tail_printer *tail = arg;
@@ -178,10 +191,12 @@ static void follow(struct tail_printer *tail)
     struct buf path = BUF_INIT;
     struct why why = {0};
     client_reply_init(&reply);
+
     ctl_channel_path(&tail->channel, "/messages:tail", &path);
     if (tail->event_id[0] == '\0')
         client_url_append_query_u64(&path, "after_seq", tail->seq);
     add_consistency(tail, &path);
+
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = buf_string(&path),
                                            .accept = "application/x-ndjson",
@@ -190,6 +205,7 @@ static void follow(struct tail_printer *tail)
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,
                                            .arg = tail};
+
     buf_clear(&tail->line);
     enum err err = client_call(tail->ctl->client, &request, &reply, &why);
     if (err == OK && reply.status >= 400 && reply.status != 503 && reply.status != 429) {
@@ -198,6 +214,7 @@ static void follow(struct tail_printer *tail)
         tail->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(&text));
         buf_done(&text);
     }
+
     client_reply_done(&reply);
     buf_done(&path);
 }
@@ -212,6 +229,7 @@ int ctl_run_tail(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "tail writes messages as they come: use -o ndjson");
     if (ctl->flags.has_limit && ctl->flags.limit > 10000)
         return ctl_fail(CTL_USAGE, "--limit of tail is at most 10000; use export for more");
+
     int code = show_newest(&tail);
     while (code == CTL_OK && ctl->flags.is_following) {
         follow(&tail);
@@ -219,6 +237,7 @@ int ctl_run_tail(struct ctl *ctl)
         if (code == CTL_OK)
             ctl_sleep_ms(RETRY_MS);
     }
+
     buf_done(&tail.line);
     return code;
 }
