@@ -14,12 +14,16 @@ static void offer_commands(const char *group, const char *typed, struct buf *out
     char wanted[80];
     snprintf(wanted, sizeof(wanted), "%s%s%s", group, group[0] != '\0' ? " " : "", typed);
     size_t start = strlen(group) + (group[0] != '\0');
+
     const char *previous = "";
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name;
         if (strncmp(name, wanted, strlen(wanted)) != 0)
             continue;
         size_t end = start + strcspn(name + start, " ");
+
+        /* A name that ends with this word is offered with its help. A first word that several commands share is
+         * offered once. */
         if (name[end] == '\0')
             buf_printf(out, "%s\t%s\n", name + start, ctl_commands[i].help);
         else if (strncmp(name, previous, end + 1) != 0)
@@ -44,14 +48,17 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     int taken = 0, last = count - 1;
     if (last < 0)
         return CTL_USAGE;
+
     int first = ctl_flags_count_leading(table, last, words); /* where the name of the command begins */
     if (first < last && strcmp(words[first], "help") == 0)
         first++;
+
     const struct ctl_command *command = ctl_find_command(last - first, words + first, &taken);
     const struct ctl_flag_table flags = command != NULL ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
                                                         : ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+
     const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
-    /* the last word is the value of a flag */
+    /* If the last word is the value of a flag, only the values of --output can be offered. */
     if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME) {
         if (strcmp(before->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Sets the output format from --output. */
 static int set_output(struct ctl *ctl, const struct ctl_command *command)
 {
     const char *output = ctl->flags.output != NULL ? ctl->flags.output : "table";
@@ -23,7 +24,8 @@ static int set_output(struct ctl *ctl, const struct ctl_command *command)
     return CTL_OK;
 }
 
-/* An empty argument is usually a variable that was not set. Only the TEXT of a message, the last one, may be empty. */
+/* Returns whether an argument is empty, which usually comes from a shell variable that was not set. Only the TEXT of
+ * a message, which is the last argument, may be empty. */
 static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *command)
 {
     bool ends_with_text = strstr(command->arguments, "TEXT|-") != NULL;
@@ -33,6 +35,7 @@ static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *comm
     return false;
 }
 
+/* Checks the parsed arguments, creates the client, and runs the command. */
 static int run_command(struct ctl *ctl, const struct ctl_command *command)
 {
     struct why why = {0};
@@ -43,6 +46,7 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "usage: lethectl %s %s", command->name, command->arguments);
     if (has_empty_word(ctl, command))
         return ctl_fail(CTL_USAGE, "an argument is empty; usage: lethectl %s %s", command->name, command->arguments);
+
     const struct ctl_flags *flags = &ctl->flags;
     ctl->access = (struct client_access){.token = flags->token,
                                          .ca_file = flags->ca_file,
@@ -52,15 +56,18 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
     if (err != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
+
     if (flags->node != NULL)
         code = ctl_find_node(ctl, flags->node, &ctl->node);
     return code == CTL_OK ? command->run(ctl) : code;
 }
 
+/* Parses `words` as the flags and arguments of the command, and then runs it or shows its help. */
 static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command, int count,
                      char **words)
 {
-    /* JSON cannot carry other bytes. Replacing them would turn one name into another, and erase the wrong user. */
+    /* JSON can only carry UTF-8. Replacing invalid bytes would turn one name into another, and could erase the wrong
+     * user. */
     for (int i = 0; i < count; i++)
         if (!utf8_is_valid(bytes_of_string(words[i])))
             return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
@@ -71,6 +78,7 @@ static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const 
     if (flags_parse(taken.rows, taken.count, count, words, &found, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->words_count = found.count;
+
     return ctl->flags.is_help ? ctl_help_one(table, command) : run_command(ctl, command);
 }
 
@@ -81,6 +89,7 @@ int ctl_main(int argc, char **argv)
             .timeout_ms = 30000, .connections = 4, .batch = 500, .min_lag = 1, .wait_ms = 300000, .watch_ms = 2000}};
     struct ctl_flag_table table;
     ctl_flags_fill(&table, &ctl.flags);
+
     if (argc < 2) {
         ctl_help_all(&table);
         return CTL_USAGE;
@@ -91,6 +100,8 @@ int ctl_main(int argc, char **argv)
         return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL;
     if (strcmp(argv[1], "__complete") == 0)
         return ctl_complete(&table, argc - 2, argv + 2);
+
+    /* The flags that all commands accept may stand before the name of the command. */
     int leading = ctl_flags_count_leading(&table, argc - 1, argv + 1), taken = 0;
     int rest = argc - 1 - leading;
     char **name = argv + 1 + leading;
@@ -98,16 +109,19 @@ int ctl_main(int argc, char **argv)
         return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
     if (strcmp(name[0], "help") == 0)
         return ctl_help_for(&table, rest - 1, name + 1);
+
     const struct ctl_command *command = ctl_find_command(rest, name, &taken);
     if (command == NULL && rest == 2 && (strcmp(name[1], "--help") == 0 || strcmp(name[1], "-h") == 0))
         return ctl_help_for(&table, 1, name);
     if (command == NULL)
         return ctl_unknown_command(rest, name);
-    /* Moves flags from before the command to after it. */
+
+    /* The command gets all words except its name, including the flags that stood before the name. */
     char **words = alloc_array((size_t)argc, sizeof(*words));
     memcpy(words, argv + 1, (size_t)leading * sizeof(*words));
     memcpy(words + leading, name + taken, (size_t)(rest - taken) * sizeof(*words));
     int code = run_words(&ctl, &table, command, leading + rest - taken, words);
+
     free(words);
     client_free(ctl.client);
     client_access_done(&ctl.access);

@@ -52,6 +52,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
 /* clang-format on */
 const size_t ctl_flag_texts_count = ARRAY_LEN(ctl_flag_texts);
 
+/* Stores the value of --file. "-" becomes NULL, which means standard output. */
 static enum err set_file(const struct flag *flag, const char *text, struct why *why)
 {
     (void)why;
@@ -160,6 +161,7 @@ struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const str
                                    const char *more_names)
 {
     struct ctl_flag_table ret = ctl_flags_select(table, command->flags, more_names);
+
     for (size_t i = 0; i < ctl_flag_texts_count; i++) {
         const struct ctl_flag_text *text = &ctl_flag_texts[i];
         if (strcmp(text->command, command->name) != 0)

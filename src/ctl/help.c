@@ -26,11 +26,13 @@ static const char *verb_of(const struct ctl_command *command, const char *noun)
     return strncmp(command->name, noun, len) == 0 && command->name[len] == ' ' ? command->name + len + 1 : NULL;
 }
 
+/* Appends a line with the name of the command, and its help up to the first semicolon. */
 static void add_summary(const struct ctl_command *command, struct buf *out)
 {
     buf_printf(out, "  %-19s  %.*s\n", command->name, (int)strcspn(command->help, ";"), command->help);
 }
 
+/* Appends the summaries of all commands, under the headings of their groups. */
 static void list_groups(struct buf *out)
 {
     size_t group = 0;
@@ -48,8 +50,8 @@ static int write_out(struct buf *text)
     return ctl_write_take(text);
 }
 
-/* Appends what a user probably wants who gives a word that no command begins with: a command of lethed, our word for
- * the same thing, or the commands that have it as their verb. Appends nothing if the word is none of these. */
+/* Suggests what a user means by a word that no command begins with. Appends a command of lethed, Lethe's word for
+ * the same thing, or the commands that have the word as their verb. Appends nothing if the word is none of these. */
 static void suggest_by_meaning(const char *word, struct buf *out)
 {
     static const char *const meanings[][2] = {{"dump", "'lethed dump'"},
@@ -70,6 +72,8 @@ static void suggest_by_meaning(const char *word, struct buf *out)
 
 int ctl_unknown_command(int count, char **words)
 {
+    /* A noun is the first word of a command, and a verb the second. Collect all nouns, and the verbs of the given
+     * one. */
     struct buf nouns = BUF_INIT, verbs = BUF_INIT, meant = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name, *verb = verb_of(&ctl_commands[i], words[0]);
@@ -78,10 +82,12 @@ int ctl_unknown_command(int count, char **words)
             buf_printf(&verbs, "%s%s", verbs.len > 0 ? " " : "", verb);
     }
     buf_append_string(&nouns, "help version");
+
     struct bytes noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
     struct bytes verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
     suggest_by_meaning(words[0], &meant);
 
+    /* The most specific advice is given. */
     if (verb.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s %s'; did you mean '%s %.*s'?", words[0], words[1], words[0],
                  (int)verb.len, (const char *)verb.data);
@@ -95,6 +101,7 @@ int ctl_unknown_command(int count, char **words)
                  (const char *)noun.data);
     else
         ctl_fail(CTL_USAGE, "unknown command '%s'; see: lethectl help", words[0]);
+
     buf_done(&nouns);
     buf_done(&verbs);
     buf_done(&meant);
@@ -107,9 +114,11 @@ int ctl_help_all(const struct ctl_flag_table *table)
     buf_append_string(&out, "usage: lethectl COMMAND [ARGUMENT ...] [FLAG ...]\n\n"
                             "Operates a Lethe cluster over its HTTP API.\n");
     list_groups(&out);
+
     buf_append_string(&out, "\nFlags of all commands:\n");
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     flags_help(common.rows, common.count, &out);
+
     buf_append_string(&out, "\nA channel is TYPE/ID, for example 2/room-1.\n"
                             "Use 'lethectl help COMMAND' for the arguments and flags of a command,\n"
                             "and 'lethectl help exit-codes' for the exit codes.\n");
@@ -121,6 +130,7 @@ int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *c
     struct buf out = BUF_INIT;
     buf_printf(&out, "usage: lethectl %s%s%s [FLAG ...]\n\n%s\n\n", command->name,
                command->arguments[0] != '\0' ? " " : "", command->arguments, command->help);
+
     const struct ctl_flag_table taken = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
     flags_help(taken.rows, taken.count, &out);
     return write_out(&out);
@@ -143,9 +153,12 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
         return help_exit_codes();
     if (strcmp(words[0], "man") == 0)
         return ctl_help_man(table);
+
     const struct ctl_command *command = ctl_find_command(count, words, &taken);
     if (command != NULL)
         return ctl_help_one(table, command);
+
+    /* The word may be the first word of several commands, such as "node". */
     struct buf out = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++)
         if (verb_of(&ctl_commands[i], words[0]) != NULL)

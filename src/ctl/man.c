@@ -2,12 +2,14 @@
 /* The manual page in man(7) format, from the tables of commands, flags and exit codes. */
 #include "ctl/help.h"
 
-/* Escapes text for roff: backslashes, hyphens, and a request character at the start of a line. */
+/* Appends text, escaped for roff. Backslashes and hyphens are special there, and so is a dot or an apostrophe at the
+ * start of a line. */
 static void append(const char *text, struct buf *out)
 {
     bool is_start = out->len == 0 || out->data[out->len - 1] == '\n';
     if (is_start && (*text == '.' || *text == '\''))
         buf_append_string(out, "\\&");
+
     for (; *text != '\0'; text++)
         if (*text == '\\')
             buf_append_string(out, "\\e");
@@ -25,12 +27,14 @@ static void add_flag(const struct flag *flag, struct buf *out)
     buf_append_string(out, "\\fB\\-\\-");
     append(flag->name, out);
     buf_append_string(out, "\\fR");
+
     if (flag->kind != FLAG_SWITCH) {
         bool may_be_missing = flag->kind == FLAG_OPTIONAL_TIME;
         buf_append_string(out, may_be_missing ? "[=\\fI" : " \\fI");
         append(flag->value, out);
         buf_append_string(out, may_be_missing ? "\\fR]" : "\\fR");
     }
+
     buf_append_string(out, "\n");
     append(flag->help, out);
     buf_append_string(out, "\n");
@@ -49,8 +53,10 @@ static void add_command(const struct ctl_flag_table *table, const struct ctl_com
     buf_append_string(out, command->arguments[0] != '\0' ? " " : "");
     append(command->arguments, out);
     buf_append_string(out, "\"\n");
+
     append(command->help, out);
     buf_append_string(out, ".\n");
+
     const struct ctl_flag_table own = ctl_flags_of(table, command, "");
     add_flags(&own, out);
 }
@@ -93,11 +99,14 @@ int ctl_help_man(const struct ctl_flag_table *table)
                "Destructive commands ask for confirmation; without a terminal they need "
                "\\fB\\-\\-yes\\fR.\n.SH OPTIONS\nThese flags work with all commands:\n",
                LETHE_VERSION);
+
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     add_flags(&common, &out);
+
     buf_append_string(&out, ".SH COMMANDS\n");
     for (size_t i = 0; i < ctl_commands_count; i++)
         add_command(table, &ctl_commands[i], &out);
+
     add_exit_codes(&out);
     add_environment(&out);
     buf_append_string(&out, ".SH SEE ALSO\n.BR lethed (8)\n");
