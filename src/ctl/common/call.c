@@ -7,6 +7,7 @@
 #include "ctl/common/plain.h"
 #include "ctl/common/command.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -52,14 +53,18 @@ int ctl_code_of_error(enum err err)
         return CTL_OK;
     if (err == ERR_OUTCOME_UNKNOWN)
         return CTL_UNKNOWN;
-    return err == ERR_IO || err == ERR_TIMEOUT ? CTL_UNREACHABLE : CTL_REFUSED;
+    if (err == ERR_IO || err == ERR_TIMEOUT)
+        return CTL_UNREACHABLE;
+    return CTL_REFUSED;
 }
 
 int ctl_code_of_status(int status)
 {
     if (status >= 200 && status < 300)
         return CTL_OK;
-    return status == 504 || status == 500 ? CTL_UNKNOWN : CTL_REFUSED;
+    if (status == 504 || status == 500) /* the write may have been applied */
+        return CTL_UNKNOWN;
+    return CTL_REFUSED;
 }
 
 /* Prints the errors of all servers that were tried, one per line. */
@@ -107,10 +112,13 @@ static int get(struct ctl *ctl, const char *path, json_t **ret_tree, struct jval
 
     struct why why = {0};
     int code = ctl_call(ctl, &request, &reply);
-    struct bytes body = buf_bytes(&reply.body);
-    if (code == CTL_OK &&
-        (ret_tree != NULL ? jtree_parse(body, ret_tree, &why) : client_json_read(body, ret_messages, &why)) != OK)
-        code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+    if (code == CTL_OK) {
+        struct bytes body = buf_bytes(&reply.body);
+        enum err err =
+            ret_tree != NULL ? jtree_parse(body, ret_tree, &why) : client_json_read(body, ret_messages, &why);
+        if (err != OK)
+            code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+    }
 
     client_reply_done(&reply);
     return code;
@@ -153,8 +161,8 @@ int ctl_check_reached(const json_t *root)
 {
     int code = CTL_OK;
     JTREE_EACH (item, json_object_get(root, "unreachable"))
-        code = ctl_fail(CTL_UNREACHABLE, "node %llu is left out: %s",
-                        (unsigned long long)jtree_get_u64(item, "node", 0), jtree_get_text(item, "detail", ""));
+        code = ctl_fail(CTL_UNREACHABLE, "node %" PRIu64 " is left out: %s", jtree_get_u64(item, "node", 0),
+                        jtree_get_text(item, "detail", ""));
     return code;
 }
 
@@ -263,16 +271,17 @@ static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
 {
     uint64_t lines = 0;
     bool is_quoted = false; /* a quoted field of CSV may have line breaks */
-    for (size_t i = 0; i < page.len; i++) {
-        is_quoted ^= page.data[i] == '"';
-        lines += page.data[i] == '\n' && !is_quoted;
-    }
+    for (size_t i = 0; i < page.len; i++)
+        if (page.data[i] == '"')
+            is_quoted = !is_quoted;
+        else if (page.data[i] == '\n' && !is_quoted)
+            lines++;
 
     const uint8_t *end = memchr(page.data, '\n', page.len);
     size_t heading = end != NULL ? (size_t)(end - page.data) + 1 : 0;
     size_t skipped = is_first ? 0 : heading;
     *ret_code = ctl_write(bytes_of(page.data + skipped, page.len - skipped));
-    return lines - (heading > 0);
+    return heading > 0 ? lines - 1 : lines;
 }
 
 /* Builds the path of the next page of a list in out, and returns it. `left` is the number of items still wanted. */

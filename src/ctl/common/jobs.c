@@ -7,6 +7,7 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 enum { POLL_FIRST_MS = 100, POLL_MOST_MS = 1000 };
@@ -63,7 +64,7 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
     if (json_object_get(job, "message_count") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
-        buf_printf(out, ", %llu kept by a legal hold", (unsigned long long)jtree_get_u64(job, "held_message_count", 0));
+        buf_printf(out, ", %" PRIu64 " kept by a legal hold", jtree_get_u64(job, "held_message_count", 0));
 
     if (eta_ms > 0 && !is_over(job)) {
         buf_append_string(out, ", ");
@@ -115,7 +116,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
 
         /* The pauses grow, so that the end of a short job is noticed soon, and a long job costs few requests. */
         ctl_sleep_ms(pause_ms);
-        pause_ms = pause_ms * 2 < POLL_MOST_MS ? pause_ms * 2 : POLL_MOST_MS;
+        pause_ms = MIN(pause_ms * 2, POLL_MOST_MS);
         json_decref(job);
         job = NULL;
         code = ctl_get(ctl, path, &job);
@@ -147,7 +148,8 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
     /* A delete job keeps the names that it selects only as a salted hash. The user needs the salt to show whose
      * messages the job's certificate is about. Print it now, because the wait may be interrupted. */
-    if (salt != NULL && (!ctl->is_json || !ctl->flags.is_no_wait))
+    bool prints_reply = ctl->is_json && ctl->flags.is_no_wait; /* the reply has the salt */
+    if (salt != NULL && !prints_reply)
         ctl_fail(CTL_OK, "keep the salt %s: only with it can you show whom the job was for", salt);
 
     if (code == CTL_OK && ctl->flags.is_no_wait)
@@ -185,8 +187,8 @@ static void print_nodes(const json_t *nodes, struct buf *out)
         const char *reason = jtree_get_text(node, "reason", NULL);
         if (strcmp(result_of(node), "ok") == 0 || strcmp(result_of(node), "applied") == 0)
             continue;
-        buf_printf(out, "%snode %llu %s", out->len > start ? ", " : "",
-                   (unsigned long long)jtree_get_u64(node, "node", 0), result_of(node));
+        buf_printf(out, "%snode %" PRIu64 " %s", out->len > start ? ", " : "", jtree_get_u64(node, "node", 0),
+                   result_of(node));
         if (reason != NULL)
             buf_printf(out, " (%s)", ctl_plain_reason(reason));
     }
@@ -295,7 +297,8 @@ static int show_check(struct ctl *ctl, const json_t *job)
     uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
     if (left_out > 0)
         ctl_fail(CTL_OK, "the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
-    return seen.unchecked > 0 || seen.ok == 0 || left_out > 0 ? CTL_UNPROVEN : CTL_OK;
+    bool is_all_compared = seen.unchecked == 0 && seen.ok > 0 && left_out == 0;
+    return is_all_compared ? CTL_OK : CTL_UNPROVEN;
 }
 
 int ctl_run_check(struct ctl *ctl)
@@ -305,7 +308,8 @@ int ctl_run_check(struct ctl *ctl)
     int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/checks", body, &job);
 
     /* A job that has failed can still have the results of some slots. */
-    if (job != NULL && (code == CTL_OK || json_array_size(json_object_get(job, "items")) > 0)) {
+    bool has_results = json_array_size(json_object_get(job, "items")) > 0;
+    if (job != NULL && (code == CTL_OK || has_results)) {
         int shown = show_check(ctl, job);
         code = code == CTL_OK ? shown : code;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. command.h
  * describes the functions. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/name.h"
@@ -13,13 +14,12 @@ static int parse_id(const char *what, const char *text, uint64_t min, uint64_t m
 {
     if (number_parse(bytes_of_string(text), max, ret) && *ret >= min)
         return CTL_OK;
-    return ctl_fail(CTL_USAGE, "%s '%s' is not a number from %llu to %llu", what, text, (unsigned long long)min,
-                    (unsigned long long)max);
+    return ctl_fail(CTL_USAGE, "%s '%s' is not a number from %" PRIu64 " to %" PRIu64, what, text, min, max);
 }
 
 int ctl_parse_slot(const char *text, uint64_t *ret_slot)
 {
-    return parse_id("slot", text, 0, 4095, ret_slot);
+    return parse_id("slot", text, 0, SLOTS_MAX - 1, ret_slot);
 }
 
 int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
@@ -34,7 +34,8 @@ int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
     *ret_id = 0;
     JTREE_EACH (node, json_object_get(root, "nodes")) {
         bool is_leaving = strcmp(jtree_get_text(node, "state", ""), "leaving") == 0;
-        if (strcmp(jtree_get_text(node, "name", ""), text) == 0 && (*ret_id == 0 || !is_leaving))
+        bool has_name = strcmp(jtree_get_text(node, "name", ""), text) == 0;
+        if (has_name && (*ret_id == 0 || !is_leaving))
             *ret_id = jtree_get_u64(node, "id", 0);
     }
     json_decref(root);

@@ -2,6 +2,7 @@
 /* Plain words for the codes of the API (plain.h). */
 #include "ctl/common/plain.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 struct wording {
@@ -101,7 +102,7 @@ void ctl_print_explained(const char *text, struct buf *out)
 void ctl_list_node_reason(uint64_t node, const char *code, struct buf *list)
 {
     struct buf item = BUF_INIT;
-    buf_printf(&item, "node %llu (%s)", (unsigned long long)node, ctl_plain_reason(code));
+    buf_printf(&item, "node %" PRIu64 " (%s)", node, ctl_plain_reason(code));
     if (strstr(buf_string(list), buf_string(&item)) == NULL)
         buf_printf(list, "%s%s", list->len > 0 ? ", " : "", buf_string(&item));
     buf_done(&item);

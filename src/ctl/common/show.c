@@ -5,6 +5,7 @@
 #include "sys/clock.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -19,7 +20,7 @@ int ctl_write_table_take(struct client_table *table)
 
 void ctl_add_number(struct client_table *table, uint64_t value)
 {
-    client_table_addf(table, "%llu", (unsigned long long)value);
+    client_table_addf(table, "%" PRIu64, value);
 }
 
 void ctl_add_known(struct client_table *table, bool is_known, uint64_t value)
@@ -93,9 +94,9 @@ void ctl_add_value(struct client_table *table, const json_t *value)
 
 void ctl_print_range(uint64_t start, uint64_t end, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)start);
+    buf_printf(out, "%" PRIu64, start);
     if (end != start)
-        buf_printf(out, "-%llu", (unsigned long long)end);
+        buf_printf(out, "-%" PRIu64, end);
 }
 
 void ctl_print_time(uint64_t wall_ms, struct buf *out)
@@ -108,15 +109,15 @@ void ctl_print_time(uint64_t wall_ms, struct buf *out)
 
 void ctl_print_duration(uint64_t ms, struct buf *out)
 {
-    unsigned long long s = ms / 1000;
+    uint64_t s = ms / 1000;
     if (ms < 1000)
-        buf_printf(out, "%llu ms", (unsigned long long)ms);
+        buf_printf(out, "%" PRIu64 " ms", ms);
     else if (s < 60)
-        buf_printf(out, "%llu s", s);
+        buf_printf(out, "%" PRIu64 " s", s);
     else if (s < 3600)
-        buf_printf(out, "%llu m %llu s", s / 60, s % 60);
+        buf_printf(out, "%" PRIu64 " m %" PRIu64 " s", s / 60, s % 60);
     else
-        buf_printf(out, "%llu h %llu m", s / 3600, s / 60 % 60);
+        buf_printf(out, "%" PRIu64 " h %" PRIu64 " m", s / 3600, s / 60 % 60);
 }
 
 int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question)
