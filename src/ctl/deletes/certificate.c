@@ -3,6 +3,7 @@
  * erasure without a server. */
 #include "certificate/certificate.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/utf8.h"
@@ -166,7 +167,9 @@ static int read_names(struct ctl *ctl, const struct certificate_job *job, struct
         return code;
 
     json_t *users = json_object_get(selector, "from_uids");
-    ret->from_uid = arena_copy(arena, join_users(users != NULL ? users : json_object_get(selector, "from_uid"), arena));
+    if (users == NULL)
+        users = json_object_get(selector, "from_uid");
+    ret->from_uid = arena_copy(arena, join_users(users, arena));
     ret->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
     ret->channel_prefix =
         flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);
@@ -238,8 +241,9 @@ static void check_document(struct bytes document, struct arena *arena, struct fi
 static int check_names(struct ctl *ctl, const char *path, struct arena *arena, struct finding *finding)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    if (flags->salt == NULL && flags->from_uid == NULL && flags->users_file == NULL && flags->channel_id == NULL &&
-        flags->channel_prefix == NULL)
+    bool has_users = flags->from_uid != NULL || flags->users_file != NULL;
+    bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL;
+    if (flags->salt == NULL && !has_users && !has_channels)
         return CTL_OK;
 
     const struct certificate_job *job = finding->certificate.parts[0].statement.job;
@@ -316,8 +320,8 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
         buf_append_string(out, "\nThe keys were not compared with saved ones.\n");
         return;
     }
-    buf_printf(out, "\nCluster %s has signed this with saved keys: at least %llu of its %s.\n",
-               finding->certificate.parts[0].statement.cluster, (unsigned long long)(finding->replicas / 2 + 1),
+    buf_printf(out, "\nCluster %s has signed this with saved keys: at least %" PRIu64 " of its %s.\n",
+               finding->certificate.parts[0].statement.cluster, finding->replicas / 2 + 1,
                client_plural(finding->replicas, "replica").text);
 }
 

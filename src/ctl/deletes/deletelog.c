@@ -8,6 +8,7 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -74,11 +75,11 @@ static void add_row(struct client_table *table, const json_t *record)
 
     client_table_add(table, buf_bytes(&time));
     ctl_add_text(table, record, "operator");
-    client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(record, "channel_type", 0),
+    client_table_addf(table, "%" PRIu64 "/%s", jtree_get_u64(record, "channel_type", 0),
                       jtree_get_text(record, "channel_id", "?"));
     client_table_add(table, buf_bytes(&ranges));
     if (json_object_get(record, "replaced_version") != NULL)
-        client_table_addf(table, "version %llu", (unsigned long long)jtree_get_u64(record, "replaced_version", 0));
+        client_table_addf(table, "version %" PRIu64, jtree_get_u64(record, "replaced_version", 0));
     else
         ctl_add_u64(table, record, "deleted_count");
     ctl_add_text(table, record, "reason");
@@ -193,7 +194,11 @@ static size_t count_done(const struct ctl *ctl, const json_t *replicas)
     JTREE_EACH (replica, replicas) {
         const char *state = jtree_get_text(replica, "state", "");
         bool is_purged = strcmp(state, "purged") == 0;
-        count += is_purged || (!ctl->flags.is_purged && strcmp(state, "applied") == 0);
+        bool is_applied = is_purged || strcmp(state, "applied") == 0;
+        if (ctl->flags.is_purged)
+            count += is_purged;
+        else
+            count += is_applied;
     }
     return count;
 }
@@ -252,6 +257,16 @@ static int show_one_delete(const struct ctl *ctl, const json_t *root)
     return code;
 }
 
+/* Appends the query that lets the server wait for the awaited state: until just after until_ms, but at most
+ * WAIT_STEP_MS. */
+static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *path)
+{
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
+    uint64_t wait_ms = MIN(left_ms + 1, WAIT_STEP_MS);
+    buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited(ctl), wait_ms);
+}
+
 /* Gets the state of the delete. With --wait, repeats the request until the delete is applied everywhere (or purged
  * or confirmed, depending on the flags), or the time is up. */
 static int get_delete(struct ctl *ctl, json_t **ret_root)
@@ -261,15 +276,14 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
     int code = CTL_OK;
     client_line_start(&line, ctl->flags.is_quiet || !ctl->flags.has_wait);
 
-    for (bool is_last = !ctl->flags.has_wait;; is_last = clock_mono_ms() >= until_ms) {
+    bool is_first = true, is_last = !ctl->flags.has_wait;
+    for (;;) {
+        /* The first request does not wait, so that the state is shown at once. The last one has no time left. */
         struct buf path = BUF_INIT;
-        uint64_t now_ms = clock_mono_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
-        bool is_waiting = ctl->flags.has_wait && !is_last && line.is_drawn;
         buf_append_string(&path, "/v1/deletes/");
         client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-        if (is_waiting)
-            buf_printf(&path, "?wait_for=%s&wait=%llums", awaited(ctl),
-                       (unsigned long long)(left_ms < WAIT_STEP_MS ? left_ms + 1 : WAIT_STEP_MS));
+        if (!is_first && !is_last)
+            append_wait(ctl, until_ms, &path);
 
         json_decref(*ret_root);
         *ret_root = NULL;
@@ -282,13 +296,12 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
         (void)describe(ctl, *ret_root, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
         client_line_set(&line, state, text);
-        /* line.is_drawn also serves as "this is not the first request": the first one does not wait, so that the
-         * state is shown at once. So set it even with --quiet, which draws nothing. */
-        line.is_drawn = true;
+
+        is_first = false;
+        is_last = clock_mono_ms() >= until_ms;
     }
 
-    if (!line.is_quiet)
-        client_line_end(&line);
+    client_line_end(&line);
     return code;
 }
 
@@ -304,5 +317,7 @@ int ctl_run_delete_log_show(struct ctl *ctl)
 
     bool is_reached = is_done(ctl, root);
     json_decref(root);
-    return code == CTL_OK && ctl->flags.has_wait && !is_reached ? CTL_NOT_YET : code;
+    if (code == CTL_OK && ctl->flags.has_wait && !is_reached)
+        return CTL_NOT_YET;
+    return code;
 }

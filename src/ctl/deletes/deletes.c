@@ -8,6 +8,7 @@
 #include "sys/clock.h"
 #include "text/jwrite.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,7 +33,7 @@ static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why
     for (size_t i = 1; i < ctl->words_count && err == OK; i++) {
         err = ctl_parse_range(ctl->words[i], &start, &end, why);
         jwrite_comma(body);
-        buf_printf(body, "{\"start_seq\":%llu,\"end_seq\":%llu}", (unsigned long long)start, (unsigned long long)end);
+        buf_printf(body, "{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}", start, end);
     }
     buf_append_string(body, "]");
     return err;
@@ -144,8 +145,8 @@ static void print_delete(const struct ctl *ctl, const char *verb, const struct j
     buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(node, "deleted_count", 0), "message").text,
                ctl->words[0]);
     if (client_json_u64(node, "end_seq", 0) != 0)
-        buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
-                   (unsigned long long)client_json_u64(node, "end_seq", 0));
+        buf_printf(out, ", seq %" PRIu64 " to %" PRIu64, client_json_u64(node, "start_seq", 0),
+                   client_json_u64(node, "end_seq", 0));
 
     uint64_t already = client_json_u64(node, "already_deleted_count", 0);
     if (already != 0)
@@ -187,6 +188,20 @@ static int confirm(struct ctl *ctl, const struct jvalue *planned)
     return code;
 }
 
+/* Returns whether the command must send a delete after its dry run, whose reply is `planned`. */
+static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
+{
+    const struct jvalue *ranges = client_json_find(planned, "ranges");
+    if (ranges == NULL)
+        return false;
+    if (client_json_count(ranges) > 0)
+        return true;
+
+    /* The messages are gone already. The server must still hear of a delete by number or time, and of one in a
+     * channel that may be forgotten (see delete_ranges). */
+    return !selects_seqs(ctl) || client_json_u64(planned, "last_seq", 0) == 0;
+}
+
 int ctl_run_delete(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -198,16 +213,12 @@ int ctl_run_delete(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --keep, --before or --all");
 
     int code = preview(ctl, &channel, &planned);
-    const struct jvalue *ranges = client_json_find(planned, "ranges");
-    bool is_empty = client_json_count(ranges) == 0;
-    bool asks_nothing =
-        ranges == NULL || (is_empty && selects_seqs(ctl) && client_json_u64(planned, "last_seq", 0) > 0);
-
-    /* A request is sent even if its messages are gone already (see delete_ranges). It then needs no confirmation. */
-    if (code == CTL_OK && (ctl->flags.is_dry_run || asks_nothing)) {
+    if (code == CTL_OK && (ctl->flags.is_dry_run || !needs_request(ctl, planned))) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
-        code = is_empty ? CTL_OK : confirm(ctl, planned);
+        const struct jvalue *ranges = client_json_find(planned, "ranges");
+        if (client_json_count(ranges) > 0)
+            code = confirm(ctl, planned);
         if (code == CTL_OK)
             code = delete_ranges(ctl, &channel, ranges, &done);
         if (code == CTL_OK)

@@ -20,6 +20,7 @@
 #include "sys/random.h"
 #include "text/base64.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -204,6 +205,22 @@ static bool is_expected(const struct ctl_found *found, bool is_deleted)
     return is_deleted ? found->payloads == 0 : found->payloads >= VALUES - 1;
 }
 
+/* Searches one directory for the values, again and again until the result is as expected or until_ms has passed. */
+static int search_until(const struct drill *drill, const char *dir, bool is_deleted, uint64_t until_ms,
+                        struct ctl_found *ret)
+{
+    for (;;) {
+        int code = search_dir(drill->search, dir, ret);
+        if (code != CTL_OK)
+            return code;
+        if (is_expected(ret, is_deleted) || clock_mono_ms() >= until_ms)
+            return CTL_OK;
+
+        buf_done(&ret->place);
+        ctl_sleep_ms(RETRY_MS);
+    }
+}
+
 /* Searches all data directories for the values. Before the deletes, waits until each directory has them.
  * Afterwards (is_deleted), none may be found. */
 static int search_all(struct drill *drill, bool is_deleted)
@@ -211,17 +228,14 @@ static int search_all(struct drill *drill, bool is_deleted)
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
     uint64_t until_ms = clock_mono_ms() + (is_deleted ? 0 : FIND_MS);
     struct buf out = BUF_INIT;
-    int code = CTL_OK, result = CTL_OK;
+    int code = CTL_OK;   /* whether the search itself works */
+    int result = CTL_OK; /* whether it finds what it should */
     json_t *list = json_array();
     json_object_set_new(drill->json, is_deleted ? "after" : "before", list);
 
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
-        while ((code = search_dir(drill->search, dirs->items[i], &found)) == CTL_OK &&
-               !is_expected(&found, is_deleted) && clock_mono_ms() < until_ms) {
-            buf_done(&found.place);
-            ctl_sleep_ms(RETRY_MS);
-        }
+        code = search_until(drill, dirs->items[i], is_deleted, until_ms, &found);
 
         if (code == CTL_OK) {
             print_found(dirs->items[i], &found, &out);
@@ -256,7 +270,7 @@ static int delete_with(struct drill *drill, unsigned form)
         {CLIENT_POST, "/deletes",
          "{\"erase\":true,\"ranges\":[{\"start_seq\":31,\"end_seq\":35},{\"start_seq\":36,\"end_seq\":40}]}"},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"seqs\":[41,42,43,44,45,46,47,48,49,50]}"},
-        {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%llu}"},
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%" PRIu64 "}"},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
         {CLIENT_DELETE, "?erase=true", NULL}};
 
@@ -264,7 +278,7 @@ static int delete_with(struct drill *drill, unsigned form)
     json_t *reply = NULL;
     bool has_body = forms[form].body != NULL;
     if (has_body)
-        snprintf(body, sizeof(body), forms[form].body, (unsigned long long)drill->newer_ms);
+        snprintf(body, sizeof(body), forms[form].body, drill->newer_ms);
 
     int code = send_to(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
     uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
@@ -329,10 +343,10 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
 
     while (ctl_ask(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
         ctl_sleep_ms(RETRY_MS);
-    int code = certificate != NULL
-                   ? CTL_OK
-                   : ctl_fail(CTL_NOT_YET, "%s %s has no certificate yet: 'lethectl certificate get %s' says why", kind,
-                              id, id);
+    int code = CTL_OK;
+    if (certificate == NULL)
+        code =
+            ctl_fail(CTL_NOT_YET, "%s %s has no certificate yet: 'lethectl certificate get %s' says why", kind, id, id);
 
     json_decref(certificate);
     buf_done(&path);
@@ -511,7 +525,7 @@ int ctl_run_erase_drill(struct ctl *ctl)
 
     uint64_t number;
     random_fill(&number, sizeof(number));
-    snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016llx", (unsigned long long)number);
+    snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016" PRIx64, number);
     int code = set_block(&drill, true);
     if (code == CTL_OK) {
         code = run(&drill);

@@ -183,7 +183,9 @@ int ctl_run_hold_lift(struct ctl *ctl)
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)
         return ctl_fail(CTL_USAGE, "give --reason, which says why the hold may end");
 
-    int code = ctl->flags.is_dry_run || !ctl->flags.is_yes ? preview_lift(ctl) : CTL_OK;
+    int code = CTL_OK;
+    if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
+        code = preview_lift(ctl);
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
 

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -85,7 +86,8 @@ static void search_block(struct ctl_search *search, const char *path, uint64_t o
     for (size_t i = 0; i + PIECE_BYTES <= len; i++) {
         struct piece wanted = {.bytes = load(search->part + i)};
         uint32_t bit = hash(wanted.bytes);
-        if ((search->filter[bit / 8] >> bit % 8 & 1) == 0)
+        bool may_match = (search->filter[bit / 8] >> (bit % 8)) & 1;
+        if (!may_match)
             continue;
 
         const struct piece *piece =
@@ -94,8 +96,9 @@ static void search_block(struct ctl_search *search, const char *path, uint64_t o
             continue;
 
         if (ret->place.len == 0)
-            buf_printf(&ret->place, "%s at byte %llu", path, (unsigned long long)(offset + i));
-        ret->payloads += !search->is_found[piece->payload];
+            buf_printf(&ret->place, "%s at byte %" PRIu64, path, offset + i);
+        if (!search->is_found[piece->payload])
+            ret->payloads++;
         search->is_found[piece->payload] = true;
     }
 }
@@ -132,9 +135,10 @@ enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_f
 
     for (const FTSENT *entry = NULL; err == OK && (entry = fts_read(tree)) != NULL;) {
         bool is_gone = entry->fts_errno == ENOENT && entry->fts_level > 0;
+        bool is_unreadable = entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR || entry->fts_info == FTS_NS;
         if (entry->fts_info == FTS_F)
             err = search_file(search, entry->fts_path, ret, why);
-        else if ((entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR || entry->fts_info == FTS_NS) && !is_gone)
+        else if (is_unreadable && !is_gone)
             err = why_set(why, ERR_IO, "cannot read '%s': %s", entry->fts_path, strerror(entry->fts_errno));
     }
 

@@ -2,6 +2,7 @@
 /* Commands that act on messages in all channels. `user unblock` concerns one sender (`from_uid`).
  * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
  * are in messages/export.c. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -62,7 +63,7 @@ static void print_held(const json_t *counts, struct buf *out)
         return;
 
     if (!jtree_get_bool(counts, "dry_run", false)) {
-        buf_printf(out, "\nA legal hold keeps %llu of them.", (unsigned long long)messages);
+        buf_printf(out, "\nA legal hold keeps %" PRIu64 " of them.", messages);
         return;
     }
 
@@ -317,6 +318,18 @@ static void end_held(const struct ctl *ctl, const json_t *job)
     buf_done(&path);
 }
 
+/* Returns whether repeating the command would continue an erasure that has failed with `code`. `begun` is the reply to
+ * the request that starts the job, and `job` is the ended job. Each is NULL if it has not arrived. */
+static bool can_be_continued(int code, const json_t *begun, const json_t *job)
+{
+    /* Of a job that is done, only the certificate is missing. */
+    if (job != NULL)
+        return strcmp(jtree_get_text(job, "state", ""), "done") == 0;
+
+    /* The job has started, or may have. */
+    return begun != NULL || code == CTL_UNKNOWN;
+}
+
 /* Starts or resumes the job, follows it to its end, and saves its certificate. */
 static int erase(struct ctl *ctl, json_t *selector, const char *salt)
 {
@@ -337,13 +350,11 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
     else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
-    /* Repeating the command continues a job that has started, or may have. That includes a job that is done, but
-     * whose certificate is not saved. It does not help if the job has ended in another way. */
-    bool may_continue =
-        job == NULL ? begun != NULL || code == CTL_UNKNOWN : strcmp(jtree_get_text(job, "state", ""), "done") == 0;
-    if (code != CTL_OK && may_continue)
-        code = ctl_fail(begun != NULL && code != CTL_LOCAL ? CTL_NOT_YET : code,
-                        "repeat this command to continue the erasure");
+    if (code != CTL_OK && can_be_continued(code, begun, job)) {
+        if (begun != NULL && code != CTL_LOCAL) /* the job has started, and only the wait for it has failed */
+            code = CTL_NOT_YET;
+        ctl_fail(code, "repeat this command to continue the erasure");
+    }
 
     json_decref(begun);
     json_decref(job);
@@ -357,8 +368,8 @@ static void report_newer(struct ctl *ctl, json_t *selector)
 {
     struct buf text = BUF_INIT;
     json_t *counts = NULL;
-    if (ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"), NULL, &counts) !=
-        CTL_OK) {
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"), NULL, &counts);
+    if (code != CTL_OK) {
         ctl_fail(CTL_OK, "messages that came after the job began may remain: check with 'messages count'");
     } else if (jtree_get_u64(counts, "message_count", 0) > 0) {
         print_counts(ctl, counts, &text);
@@ -418,7 +429,8 @@ int ctl_run_erase(struct ctl *ctl)
         code = preview(ctl, selector, may_continue);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        code = may_continue ? CTL_OK : save_salt(file, &salt);
+        if (!may_continue)
+            code = save_salt(file, &salt);
         if (code == CTL_OK)
             code = erase(ctl, selector, buf_string(&salt));
         if (code == CTL_OK) {

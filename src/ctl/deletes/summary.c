@@ -2,6 +2,7 @@
 /* Says what a certificate of erasure means, for a reader who does not know Lethe. */
 #include "ctl/deletes/summary.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "ctl/common/show.h"
@@ -46,7 +47,7 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
 
     begin_line("What:", out);
     if (delete_is_edit(&record->origin))
-        buf_printf(out, "versions up to %llu of 1 message", (unsigned long long)record->origin.replaced_version);
+        buf_printf(out, "versions up to %" PRIu64 " of 1 message", record->origin.replaced_version);
     else
         buf_append_string(out, client_plural(record->deleted_count, "message").text);
     if (record->already_deleted > 0)
@@ -60,7 +61,7 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
     }
 
     begin_line("Delete:", out);
-    buf_printf(out, "%u-%llu", record->slot, (unsigned long long)record->log_index);
+    buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
 
 /* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `named`. */
@@ -142,17 +143,18 @@ static void print_remains(const struct certificate *certificate, struct buf *out
 void summary_append_consumers(const struct certificate *certificate, struct buf *out)
 {
     if (certificate->are_consumers_unknown || certificate->consumers_confirmed + certificate->consumers_pending > 0)
-        buf_printf(out, "\nOnly node %llu states this:\n", (unsigned long long)certificate->issuer);
+        buf_printf(out, "\nOnly node %" PRIu64 " states this:\n", certificate->issuer);
 
     if (certificate->are_consumers_unknown)
         buf_append_string(
             out, "- Consumers may have copies. The issuer could not tell whether they have confirmed the delete.\n");
     if (certificate->consumers_confirmed > 0)
-        buf_printf(out, "- Consumers that say that they have deleted their copies: %llu. No node can check that.\n",
-                   (unsigned long long)certificate->consumers_confirmed);
+        buf_printf(out,
+                   "- Consumers that say that they have deleted their copies: %" PRIu64 ". No node can check that.\n",
+                   certificate->consumers_confirmed);
     if (certificate->consumers_pending > 0)
-        buf_printf(out, "- Consumers that have not confirmed the delete, and may still have copies: %llu.\n",
-                   (unsigned long long)certificate->consumers_pending);
+        buf_printf(out, "- Consumers that have not confirmed the delete, and may still have copies: %" PRIu64 ".\n",
+                   certificate->consumers_pending);
 }
 
 void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out)
@@ -188,7 +190,7 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
     client_append_plain(bytes_of_string(first->cluster), out);
     buf_put_u8(out, '\n');
     for (uint32_t i = 0; i < first->removed_count; i++)
-        buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
+        buf_printf(out, "node %" PRIu64 " was removed, and states nothing\n", first->removed[i]);
 
     for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;
          part++) {
