@@ -109,7 +109,11 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     json_t *indexes = json_array();
     enum err err = OK;
 
-    while (err == OK && (err = snapshot_read(reader, fd, &frame, &why)) == OK && frame.kind != SNAPSHOT_NO_FRAME) {
+    while (err == OK) {
+        err = snapshot_read(reader, fd, &frame, &why);
+        if (err != OK || frame.kind == SNAPSHOT_NO_FRAME)
+            break;
+
         if (checks_rows)
             err = check_frame(reader, &frame, &catalog, &why);
         if (frame.kind == SNAPSHOT_END)
@@ -144,8 +148,11 @@ int manifest_read(const char *path, json_t **ret)
     /* A manifest is small and begins with a brace. Any other file is read as a backup. */
     struct buf text = BUF_INIT;
     bool is_json = file_read(path, MANIFEST_MAX_BYTES, &text, NULL) == OK && text.len > 0 && text.data[0] == '{';
-    int code = is_json ? CTL_OK : read_backup(path, false, ret);
-    if (is_json && (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid(*ret)))
+
+    int code = CTL_OK;
+    if (!is_json)
+        code = read_backup(path, false, ret);
+    else if (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid(*ret))
         code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
     buf_done(&text);
     return code;

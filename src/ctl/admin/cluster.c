@@ -2,6 +2,8 @@
 /* The commands `node list`, `slot list` and `leader transfer`. */
 #include "ctl/common/show.h"
 
+#include <inttypes.h>
+
 /* Gets `path`, and shows the member `list` of the reply as a table with these columns, or as JSON. */
 static int show_list(struct ctl *ctl, const char *path, const char *list, const struct ctl_column *columns,
                      size_t count)
@@ -50,7 +52,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
 
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *root = NULL;
-    buf_printf(&path, "/v1/admin/slots/%llu:transfer-leader", (unsigned long long)slot);
+    buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
     json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, NULL, &root);
 
@@ -60,9 +62,9 @@ int ctl_run_leader_transfer(struct ctl *ctl)
         /* If the node that answered does not know the new leader yet, show the requested one. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);
         leader = leader == 0 ? ctl->node : leader;
-        buf_printf(&out, "slot %llu: ", (unsigned long long)slot);
+        buf_printf(&out, "slot %" PRIu64 ": ", slot);
         if (leader != 0)
-            buf_printf(&out, "node %llu leads\n", (unsigned long long)leader);
+            buf_printf(&out, "node %" PRIu64 " leads\n", leader);
         else
             buf_append_string(&out, "another node leads\n");
         code = ctl_write(buf_bytes(&out));

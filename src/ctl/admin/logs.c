@@ -5,6 +5,7 @@
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -13,7 +14,7 @@ static int print_failed(const json_t *root)
 {
     const json_t *failed = json_object_get(root, "failed");
     JTREE_EACH (item, failed)
-        ctl_fail(CTL_REFUSED, "slot %llu has failed: %s", (unsigned long long)jtree_get_u64(item, "slot", 0),
+        ctl_fail(CTL_REFUSED, "slot %" PRIu64 " has failed: %s", jtree_get_u64(item, "slot", 0),
                  jtree_get_text(item, "detail", jtree_get_text(item, "code", "?")));
     return json_array_size(failed) > 0 ? CTL_REFUSED : CTL_OK;
 }
@@ -182,10 +183,9 @@ static int show_full_sync(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;
     buf_printf(&out,
-               "slot %llu: node %llu receives a full copy; for its progress: lethectl replica list "
-               "--slot %llu\n",
-               (unsigned long long)jtree_get_u64(root, "slot", 0), (unsigned long long)jtree_get_u64(root, "node", 0),
-               (unsigned long long)jtree_get_u64(root, "slot", 0));
+               "slot %" PRIu64 ": node %" PRIu64 " receives a full copy; for its progress: lethectl replica list "
+               "--slot %" PRIu64 "\n",
+               jtree_get_u64(root, "slot", 0), jtree_get_u64(root, "node", 0), jtree_get_u64(root, "slot", 0));
     (void)ctl;
     return ctl_write_take(&out);
 }
@@ -207,6 +207,6 @@ int ctl_run_full_sync(struct ctl *ctl)
     if (code != CTL_OK)
         return code;
 
-    snprintf(path, sizeof(path), "/v1/admin/slots/%llu:full-sync", (unsigned long long)slot);
+    snprintf(path, sizeof(path), "/v1/admin/slots/%" PRIu64 ":full-sync", slot);
     return post_and_show(ctl, path, JTREE_OBJECT({"node", jtree_u64(node)}), show_full_sync);
 }

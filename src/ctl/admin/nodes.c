@@ -8,6 +8,7 @@
 #include "ctl/common/show.h"
 #include "text/number.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -21,15 +22,22 @@ struct change {
     const char *harm, *question;
 };
 
+/* Returns whether text ends with a host that is not empty, a colon, and a port from 1 to 65535. */
+static bool has_host_and_port(const char *text)
+{
+    const char *colon = strrchr(text, ':');
+    if (colon == NULL || colon == text || colon[-1] == '@')
+        return false;
+
+    uint64_t port = 0;
+    return number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port) && port != 0;
+}
+
 /* Parses "[NAME@]HOST:PORT". */
 static int parse_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
 {
-    const char *port = strrchr(text, ':');
-    uint64_t number = 0;
     struct why why = {0};
-    if (port == NULL || port == text || port[-1] == '@' ||
-        !number_parse(bytes_of_string(port + 1), UINT16_MAX, &number) || number == 0 ||
-        strlen(text) > ADDRESS_MAX_BYTES)
+    if (!has_host_and_port(text) || strlen(text) > ADDRESS_MAX_BYTES)
         return ctl_fail(CTL_USAGE, "'%s' is not [NAME@]HOST:PORT, as in host4:11110, with the port of cluster.listen",
                         text);
 
@@ -73,7 +81,8 @@ static void add_losses(const json_t *placement, struct buf *out)
         uint64_t its_slots =
             jtree_get_u64(node, "new_slot_count", 0); /* none, if it was down when the replicas changed */
         held += its_slots;
-        nodes += its_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0;
+        if (its_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0)
+            nodes++;
     }
     if (slots == 0 || held < slots)
         return;
@@ -82,19 +91,18 @@ static void add_losses(const json_t *placement, struct buf *out)
     uint64_t up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
     if (up < majority) {
-        buf_printf(out, "of which some slots have only %llu up, these slots have no majority\n",
-                   (unsigned long long)up);
+        buf_printf(out, "of which some slots have only %" PRIu64 " up, these slots have no majority\n", up);
         return;
     }
 
-    uint64_t losses = up - majority, next = 2 * losses + 3;
+    uint64_t losses = up - majority;
+    uint64_t next = 2 * (losses + 1) + 1; /* the number of replicas that survives one more loss */
     if (up < replicas)
-        buf_printf(out, "of which some slots have only %llu up, ", (unsigned long long)up);
+        buf_printf(out, "of which some slots have only %" PRIu64 " up, ", up);
     buf_printf(out, "the cluster survives the loss of %s",
                losses == 0 ? "no node" : client_plural(losses, "node").text);
     if (up == replicas && next <= MIN(nodes, REPLICAS_MAX))
-        buf_printf(out, "; to survive %llu, run 'lethectl replica set-count %llu'", (unsigned long long)losses + 1,
-                   (unsigned long long)next);
+        buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", losses + 1, next);
     buf_append_string(out, "\n");
 }
 
@@ -296,13 +304,13 @@ static int change_node(struct ctl *ctl, const char *verb, const char *harm, cons
     if (code != CTL_OK)
         return code;
 
-    struct change change = {.method = verb != NULL ? CLIENT_POST : CLIENT_DELETE,
-                            .path = BUF_INIT,
-                            .body = verb != NULL ? json_object() : NULL,
-                            .harm = harm,
-                            .question = question};
-    buf_printf(&change.path, "/v1/admin/nodes/%llu%s%s", (unsigned long long)id, verb != NULL ? ":" : "",
-               verb != NULL ? verb : "");
+    struct change change = {.method = CLIENT_DELETE, .path = BUF_INIT, .harm = harm, .question = question};
+    buf_printf(&change.path, "/v1/admin/nodes/%" PRIu64, id);
+    if (verb != NULL) {
+        change.method = CLIENT_POST;
+        change.body = json_object();
+        buf_printf(&change.path, ":%s", verb);
+    }
     return run_change(ctl, &change);
 }
 
@@ -344,10 +352,10 @@ int ctl_run_replica_set_count(struct ctl *ctl)
 
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
-            "Set cluster.replica_count to %llu on all nodes, because a restore uses it.\n"
+            "Set cluster.replica_count to %" PRIu64 " on all nodes, because a restore uses it.\n"
             "Keep a copy of your file of keys for earlier certificates. With more replicas than before, append "
             "'lethectl key list' to the file. With fewer, begin a new one.\n",
-            (unsigned long long)count);
+            count);
     return code;
 }
 
@@ -381,7 +389,7 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, NULL);
     } else if (code == CTL_OK) {
-        buf_printf(&out, "feature level %llu %s enabled\n", (unsigned long long)jtree_get_u64(root, "feature_level", 0),
+        buf_printf(&out, "feature level %" PRIu64 " %s enabled\n", jtree_get_u64(root, "feature_level", 0),
                    ctl->flags.is_dry_run ? "would be" : "is");
         code = ctl_write(buf_bytes(&out));
     }
@@ -422,7 +430,9 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     client_table_free(table);
     buf_done(&out);
 
-    return code == CTL_OK && failed > 0 ? ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text) : code;
+    if (code == CTL_OK && failed > 0)
+        return ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text);
+    return code;
 }
 
 int ctl_run_leader_balance(struct ctl *ctl)

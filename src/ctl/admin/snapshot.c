@@ -126,7 +126,8 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     why_set(&download->fault, ERR_IO, "the reply is incomplete");
     enum err err = client_call(download->client, &request, &reply, &download->fault);
 
-    bool is_done = download->state->slots_done > slot, is_refused = err == OK && reply.status >= 300;
+    bool is_done = download->state->slots_done > slot;
+    bool is_refused = err == OK && reply.status >= 300;
     if (is_refused) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
         why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
@@ -140,7 +141,8 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
 
     /* An error reply does not count as a failure of the server: it costs no time, and may only mean that the node
      * does not hold this slot. */
-    download->failures[server] += !is_done && !is_refused;
+    if (!is_done && !is_refused)
+        download->failures[server]++;
 
     /* The rest of a broken stream must not be taken for the start of the next one. */
     snapshot_discard(download->reader);
@@ -156,9 +158,13 @@ static bool fetch_through(struct download *download, size_t server, uint64_t dea
 {
     bool is_given = server < download->ctl->access.servers.count, is_refused = false;
     size_t tries = is_given ? 2 * download->nodes_count : 1;
-    while (!fetch_from(download, server, &is_refused))
-        if (!is_refused || tries-- <= 1 || download->code != CTL_OK || clock_mono_ms() >= deadline_ms)
+    while (!fetch_from(download, server, &is_refused)) {
+        if (!is_refused || tries <= 1)
             return false;
+        if (download->code != CTL_OK || clock_mono_ms() >= deadline_ms)
+            return false;
+        tries--;
+    }
     return true;
 }
 
@@ -169,7 +175,9 @@ static size_t next_server(const struct download *download, const bool *was_asked
     size_t count = client_servers_count(download->client), best = count;
     for (size_t i = 0; i < count; i++) {
         size_t server = (download->state->slots_done + i) % count;
-        if (!was_asked[server] && (best == count || download->failures[server] < download->failures[best]))
+        if (was_asked[server])
+            continue;
+        if (best == count || download->failures[server] < download->failures[best])
             best = server;
     }
     return best;
@@ -356,8 +364,9 @@ static void connect_to_all(struct download *download, const json_t *nodes)
         struct client_server server;
         char url[CLIENT_URL_SERVER_MAX_BYTES];
         const char *address = jtree_get_text(node, "http_address", "");
-        if (address[0] == '\0' || client_url_parse_server(address, &server, NULL) != OK ||
-            strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0)
+        if (address[0] == '\0' || client_url_parse_server(address, &server, NULL) != OK)
+            continue;
+        if (strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0) /* a wildcard names no host */
             continue;
 
         /* An announced address gets the scheme of the first given server. */
@@ -421,7 +430,9 @@ static int check_flags(const struct ctl_flags *flags)
         return ctl_fail(CTL_USAGE, "a backup is binary: use --file, or redirect the output");
     if (flags->manifest != NULL && flags->base != NULL)
         return ctl_fail(CTL_USAGE, "only a full backup has a manifest: give --manifest or --base, not both");
-    if (flags->manifest != NULL && strcmp(flags->manifest, flags->file == NULL ? "-" : flags->file) == 0)
+
+    const char *file = flags->file == NULL ? "-" : flags->file;
+    if (flags->manifest != NULL && strcmp(flags->manifest, file) == 0)
         return ctl_fail(CTL_USAGE, "the backup and its manifest need different files");
     return check_manifest_path(flags->manifest);
 }
