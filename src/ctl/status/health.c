@@ -4,6 +4,8 @@
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
+
 enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
 
 /* Asks one server whether it is alive, or with is_ready, ready. Appends "ok" or the problem, preceded by the
@@ -73,7 +75,7 @@ static bool are_nodes_ready(const json_t *cluster, struct buf *why)
         const char *problem = ctl_node_problem(cluster, node);
         if (problem != NULL) {
             buf_clear(why);
-            buf_printf(why, "node %llu: %s", (unsigned long long)jtree_get_u64(node, "id", 0), problem);
+            buf_printf(why, "node %" PRIu64 ": %s", jtree_get_u64(node, "id", 0), problem);
             return false;
         }
     }
@@ -106,8 +108,8 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     uint64_t led = jtree_get_u64(cluster, "led_slot_count", 0);
     uint64_t degraded = jtree_get_u64(cluster, "degraded_slot_count", 0);
     const json_t *copies = json_object_get(cluster, "copies");
-    unsigned long long copies_up = jtree_get_u64(copies, "up_count", 0),
-                       copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
+    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0);
+    uint64_t copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
     uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
 
@@ -127,12 +129,14 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     else if (degraded == 0 && unknown > 0)
         buf_append_string(why, "the state of some replicas is not known yet");
     else
-        buf_printf(why, "%llu of %s with a leader, %llu degraded", (unsigned long long)led,
-                   client_plural(total, "slot").text, (unsigned long long)degraded);
+        buf_printf(why, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", led, client_plural(total, "slot").text,
+                   degraded);
     if (copies_up < copies_wanted)
-        buf_printf(why, "; %llu of %llu copies up", copies_up, copies_wanted);
+        buf_printf(why, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
 
-    return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
+    bool has_all_leaders = total > 0 && led == total;
+    bool has_all_replicas = degraded == 0 && unknown == 0;
+    return status == 200 && has_all_leaders && has_all_replicas;
 }
 
 /* Polls until the cluster is healthy. --wait limits the whole wait. */
@@ -141,12 +145,13 @@ static int wait_until_healthy(struct ctl *ctl)
     struct client_line line;
     struct buf why = BUF_INIT;
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
-    bool is_well = false;
     client_line_start(&line, ctl->flags.is_quiet);
 
-    while (!(is_well = is_healthy(ctl, &why)) && clock_mono_ms() + POLL_MS < until_ms) {
+    bool is_well = is_healthy(ctl, &why);
+    while (!is_well && clock_mono_ms() + POLL_MS < until_ms) {
         client_line_set(&line, buf_string(&why), buf_string(&why));
         ctl_sleep_ms(POLL_MS);
+        is_well = is_healthy(ctl, &why);
     }
     client_line_end(&line);
 

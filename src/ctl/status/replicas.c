@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `replica list`: lists every replica of every slot, as known to its leader. Also has the functions
  * for replicas that replicas.h declares. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "ctl/common/plain.h"
@@ -110,7 +111,9 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
     struct rows *rows = arg;
     const struct ctl_flags *flags = rows->flags;
     bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
-    if ((flags->is_lagging && is_current) || (flags->has_slot && replica->slot != flags->slot))
+    if (flags->is_lagging && is_current)
+        return;
+    if (flags->has_slot && replica->slot != flags->slot)
         return;
 
     if (rows->json != NULL) {
@@ -140,8 +143,8 @@ int ctl_run_replica_list(struct ctl *ctl)
     int code = ctl_get(ctl, "/v1/slots", &slots);
     uint64_t total = json_array_size(json_object_get(slots, "slots"));
     if (code == CTL_OK && ctl->flags.has_slot && ctl->flags.slot >= total)
-        code = ctl_fail(CTL_REFUSED, "there is no slot %llu: the cluster has slots 0 to %llu",
-                        (unsigned long long)ctl->flags.slot, (unsigned long long)total - 1);
+        code = ctl_fail(CTL_REFUSED, "there is no slot %" PRIu64 ": the cluster has slots 0 to %" PRIu64,
+                        ctl->flags.slot, total - 1);
     if (code != CTL_OK) {
         json_decref(slots);
         return code;

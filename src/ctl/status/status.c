@@ -7,6 +7,7 @@
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include <stdlib.h>
@@ -93,10 +94,10 @@ static void judge(struct overview *overview)
         overview->ready += ctl_node_problem(overview->cluster, node) == NULL;
     overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
 
-    overview->is_healthy = overview->ready == json_array_size(overview->nodes) &&
-                           overview->led == overview->slots_total && overview->degraded == 0 &&
-                           overview->alarms_count == 0 &&
-                           json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
+    bool are_nodes_ready = overview->ready == json_array_size(overview->nodes);
+    bool are_slots_whole = overview->led == overview->slots_total && overview->degraded == 0;
+    bool have_all_answered = json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
+    overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
 }
 
 /* Collects the state of the cluster. The caller must call overview_done, also after an error. */
@@ -151,8 +152,9 @@ static void print_sums(const json_t *root, struct buf *out)
 static void print_replicas(const json_t *cluster, struct buf *out)
 {
     const json_t *copies = json_object_get(cluster, "copies");
-    unsigned long long up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
-    buf_printf(out, "replicas  %llu of %llu up in %s\n", up, wanted, up < wanted ? "the weakest slot" : "every slot");
+    uint64_t up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
+    buf_printf(out, "replicas  %" PRIu64 " of %" PRIu64 " up in %s\n", up, wanted,
+               up < wanted ? "the weakest slot" : "every slot");
 }
 
 static void print_lag(const struct replica_totals *totals, struct buf *out)
@@ -164,8 +166,8 @@ static void print_lag(const struct replica_totals *totals, struct buf *out)
         buf_append_string(out, totals->leaderless + totals->unseen == 0 ? "none" : "none seen");
 
     if (totals->max_lag > 0)
-        buf_printf(out, ", up to %s (slot %llu, node %llu)", client_plural(totals->max_lag, "entry").text,
-                   (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
+        buf_printf(out, ", up to %s (slot %" PRIu64 ", node %" PRIu64 ")", client_plural(totals->max_lag, "entry").text,
+                   totals->max_lag_slot, totals->max_lag_node);
 
     if (totals->leaderless > 0)
         buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
@@ -249,7 +251,7 @@ static void print_list(const char *name, int status, const json_t *root, const c
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
         if (node != 0) /* a job of the whole cluster has no node */
-            buf_printf(out, ", node %llu", (unsigned long long)node);
+            buf_printf(out, ", node %" PRIu64, node);
         if (ctl_job_percent(item) > 0)
             buf_printf(out, ", %d %%", ctl_job_percent(item));
 
@@ -259,7 +261,8 @@ static void print_list(const char *name, int status, const json_t *root, const c
         is_first = false;
     }
 
-    buf_append_string(out, is_first ? "none" : "");
+    if (is_first)
+        buf_append_string(out, "none");
     if (silent > 0)
         buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ", client_plural(silent, "node").text);
     buf_append_string(out, "\n");
@@ -278,10 +281,9 @@ static void print_overdue(const struct overview *overview, struct buf *out)
 
     JTREE_EACH (item, list) {
         uint64_t slot = jtree_get_u64(item, "slot", UINT64_MAX);
-        buf_printf(out, "%s%s, node %llu", head, jtree_get_text(item, "work", ""),
-                   (unsigned long long)jtree_get_u64(item, "node", 0));
+        buf_printf(out, "%s%s, node %" PRIu64, head, jtree_get_text(item, "work", ""), jtree_get_u64(item, "node", 0));
         if (slot != UINT64_MAX)
-            buf_printf(out, ", slot %llu", (unsigned long long)slot);
+            buf_printf(out, ", slot %" PRIu64, slot);
         buf_append_string(out, ": ");
         ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
 
@@ -343,7 +345,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
         if (problem != NULL) {
-            buf_printf(out, "node %llu: ", (unsigned long long)id);
+            buf_printf(out, "node %" PRIu64 ": ", id);
             client_append_plain(bytes_of_string(problem), out);
             buf_append_string(out, "\n");
         }
@@ -388,8 +390,8 @@ static void print_overview(const struct overview *overview, struct buf *out)
                jtree_get_text(overview->cluster, "version", "-"), time,
                overview->is_healthy ? "healthy" : "NOT HEALTHY");
     buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
-    buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
-               (unsigned long long)overview->led, (unsigned long long)overview->degraded);
+    buf_printf(out, "slots     %" PRIu64 ": %" PRIu64 " with a leader, %" PRIu64 " degraded\n", overview->slots_total,
+               overview->led, overview->degraded);
 
     print_replicas(overview->cluster, out);
     print_lag(&overview->totals, out);
