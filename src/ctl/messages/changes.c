@@ -2,6 +2,7 @@
 /* The command `changes`: shows the change feed of all matching channels. When the stream breaks off, it is resumed
  * at the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots
  * may be cut off from the cluster, so the command then switches to the next server. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "client/json.h"
@@ -35,7 +36,7 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
         return;
     }
 
-    buf_printf(out, "%llu/%s  ", (unsigned long long)client_json_u64(data, "channel_type", 0),
+    buf_printf(out, "%" PRIu64 "/%s  ", client_json_u64(data, "channel_type", 0),
                client_json_text(data, "channel_id", ""));
     if (ranges != NULL) {
         JSON_EACH (range, ranges) {
@@ -45,7 +46,7 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
         return;
     }
 
-    buf_printf(out, "%llu  %s  ", (unsigned long long)client_json_u64(data, "message_seq", 0),
+    buf_printf(out, "%" PRIu64 "  %s  ", client_json_u64(data, "message_seq", 0),
                client_json_text(data, "from_uid", ""));
     ctl_print_payload(data, ctl->flags.is_wide, out);
 }
@@ -159,11 +160,15 @@ static void read_stream(struct feed_printer *printer)
     buf_clear(&printer->line);
     enum err err = client_call(printer->ctl->client, &request, &reply, &why);
 
+    /* With --follow, neither a busy server nor a broken stream ends the command. */
     bool follows = printer->ctl->flags.is_following;
-    if (err == OK && reply.status >= 400 && (!follows || (reply.status != 503 && reply.status != 429))) {
+    bool is_refused = err == OK && reply.status >= 400;
+    bool is_busy = reply.status == 503 || reply.status == 429;
+    bool has_broken_off = err != OK && printer->code == CTL_OK && !printer->is_over;
+    if (is_refused && (!follows || !is_busy)) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &text);
         printer->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(&text));
-    } else if (err != OK && !follows && printer->code == CTL_OK && !printer->is_over) {
+    } else if (has_broken_off && !follows) {
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
 
@@ -185,8 +190,11 @@ int ctl_run_changes(struct ctl *ctl)
 
     if (ctl->flags.cursor != NULL)
         buf_append_string(&printer.cursor, ctl->flags.cursor);
-    for (read_stream(&printer); printer.code == CTL_OK && !printer.is_over; read_stream(&printer))
+    read_stream(&printer);
+    while (printer.code == CTL_OK && !printer.is_over) {
         ctl_sleep_ms(RETRY_MS);
+        read_stream(&printer);
+    }
 
     if (printer.code == CTL_OK && !ctl->is_ndjson) {
         struct buf out = BUF_INIT;

@@ -12,6 +12,7 @@
 #include "sys/file.h"
 #include "text/jwrite.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 enum { PAGE_MESSAGES = 1000, RETRY_MS = 500, WRITE_BYTES = 64 * 1024 };
@@ -56,7 +57,8 @@ static int write_line(struct export *export)
 {
     buf_append_string(&export->line, "\n");
     int code = write_text(export);
-    export->messages += code == CTL_OK;
+    if (code == CTL_OK)
+        export->messages++;
     return code;
 }
 
@@ -110,10 +112,10 @@ static void write_item(const struct ctl_item *item, void *arg)
         buf_append_string(line, ",");
         buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
     } else {
-        export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
-        buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
-                   strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range",
-                   (unsigned long long)item->start, (unsigned long long)item->end);
+        if (strcmp(item->gap, "damaged") == 0)
+            export->damaged += item->end + 1 - item->start;
+        buf_printf(line, ",\"%s\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}",
+                   strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
     }
 
     if (item->end == export->to_seq)
@@ -173,8 +175,9 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     }
 
     buf_clear(&export->line);
-    int code =
-        export->code == CTL_OK ? ctl_export_limits(export->ctl, channel, export->listed, &export->line) : export->code;
+    if (export->code != CTL_OK)
+        return export->code;
+    int code = ctl_export_limits(export->ctl, channel, export->listed, &export->line);
     return code == CTL_OK ? write_text(export) : code;
 }
 
@@ -247,8 +250,10 @@ static int close_out(struct export *export, int code)
 
     /* After an error, the pending lines still go to standard output. A file is discarded, so they are not written
      * there. */
-    int written = code == CTL_OK || export->file.fd < 0 ? write_pending(export) : CTL_OK;
-    code = code == CTL_OK ? written : code;
+    if (code == CTL_OK)
+        code = write_pending(export);
+    else if (export->file.fd < 0)
+        (void)write_pending(export);
 
     if (code == CTL_OK && export->file.fd >= 0 && file_output_commit(&export->file, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
@@ -398,7 +403,10 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
         client_print_problem(reply.status, buf_bytes(&reply.body), problem);
     else
         buf_append_string(problem, why.text);
-    if (stream->code == CTL_OK && !stream->is_done && is_refused && reply.status != 503 && reply.status != 429)
+
+    bool is_busy = reply.status == 503 || reply.status == 429;
+    bool is_unfinished = stream->code == CTL_OK && !stream->is_done;
+    if (is_unfinished && is_refused && !is_busy)
         stream->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
 
     client_reply_done(&reply);
@@ -430,8 +438,8 @@ static int run_stream(struct export_download *stream)
     buf_done(&problem);
 
     if (stream->code == CTL_OK && stream->total != export->messages)
-        stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %llu",
-                                client_plural(stream->total, "message").text, (unsigned long long)export->messages);
+        stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %" PRIu64,
+                                client_plural(stream->total, "message").text, export->messages);
     return stream->code;
 }
 

@@ -10,6 +10,7 @@
 #include "text/base64.h"
 #include "text/jwrite.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -67,7 +68,7 @@ static void add_message(struct got *got, const struct jvalue *message)
     clock_format(client_json_u64(message, "timestamp", 0), time);
     ctl_print_payload(message, got->is_wide, &payload);
 
-    client_table_addf(got->table, "%llu", (unsigned long long)client_json_u64(message, "message_seq", 0));
+    client_table_addf(got->table, "%" PRIu64, client_json_u64(message, "message_seq", 0));
     client_table_addf(got->table, "%s", time);
     client_table_addf(got->table, "%s", client_json_text(message, "from_uid", ""));
     client_table_add(got->table, buf_bytes(&payload));
@@ -84,6 +85,14 @@ static uint64_t start_of(const struct jvalue *item)
     return client_json_u64(item, "start_seq", client_json_u64(item, "message_seq", 0));
 }
 
+/* Returns whether `item` should be taken before `other`. Each is NULL if its list has ended. */
+static bool comes_first(const struct jvalue *item, const struct jvalue *other)
+{
+    if (other == NULL)
+        return true;
+    return item != NULL && start_of(item) < start_of(other);
+}
+
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
                       void *arg)
 {
@@ -96,7 +105,7 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(
     for (;;) {
         size_t least = 0;
         for (size_t i = 1; i < ARRAY_LEN(names); i++)
-            if (heads[least] == NULL || (heads[i] != NULL && start_of(heads[i]) < start_of(heads[least])))
+            if (comes_first(heads[i], heads[least]))
                 least = i;
         const struct jvalue *json = heads[least];
         if (json == NULL)
@@ -192,7 +201,8 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
         uint64_t count = client_json_count(client_json_find(page, "messages"));
         *ret_more = client_json_bool(page, "more", false);
         is_wanted = *ret_more && ctl->flags.has_limit && count < window.limit;
-        window.limit -= is_wanted ? count : 0;
+        if (is_wanted)
+            window.limit -= count;
     }
     return code;
 }
@@ -201,10 +211,11 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
  * messages than were fetched. */
 static void add_pages(const struct pages *pages, struct window window, bool more, struct got *got)
 {
+    bool is_newest = window.start == 0;
     uint64_t next = window.start;
     for (size_t i = 0; i < pages->count; i++) {
         /* without a start, the pages were fetched newest first */
-        size_t at = window.start == 0 ? pages->count - 1 - i : i;
+        size_t at = is_newest ? pages->count - 1 - i : i;
         next = ctl_each_seq(pages->items[at], next, add_item, got);
     }
 
@@ -212,8 +223,9 @@ static void add_pages(const struct pages *pages, struct window window, bool more
     got->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
     /* If the pages reach the end of the window, the seqs after the last item were skipped. */
-    uint64_t end = window.start == 0 || window.end > got->last_seq ? got->last_seq : window.end;
-    if (next != 0 && next <= end && (!more || window.start == 0))
+    uint64_t end = is_newest ? got->last_seq : MIN(window.end, got->last_seq);
+    bool reaches_end = is_newest || !more;
+    if (reaches_end && next != 0 && next <= end)
         add_item(&(struct ctl_item){next, end, "skipped", NULL}, got);
     got->more |= more;
 }
@@ -262,7 +274,7 @@ static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t 
     struct buf path = BUF_INIT;
     struct jvalue *message = NULL;
     ctl_channel_path(channel, "/messages", &path);
-    buf_printf(&path, "/%llu", (unsigned long long)seq);
+    buf_printf(&path, "/%" PRIu64, seq);
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
 
@@ -286,8 +298,8 @@ static int show_got(struct ctl *ctl, struct got *got)
     else
         client_table_print(got->table, &out);
     if (!ctl->is_json && got->last_seq != 0)
-        buf_printf(&out, "%s shown; the channel has seq %llu to %llu%s\n", client_plural(got->count, "message").text,
-                   (unsigned long long)got->first_seq, (unsigned long long)got->last_seq,
+        buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
+                   client_plural(got->count, "message").text, got->first_seq, got->last_seq,
                    got->more ? "; for more, use --limit or export" : "");
 
     int code = ctl_write_take(&out);
@@ -316,9 +328,14 @@ int ctl_run_get(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--limit of get is at most %d; use export for more", GET_MAX);
 
     struct got got = {.table = client_table_new(heads, ARRAY_LEN(heads)), .is_wide = ctl->flags.is_wide || is_one};
-    int code = is_one ? get_one(ctl, &channel, starts[0], &got) : CTL_OK;
-    for (size_t i = 0; !is_one && code == CTL_OK && (i == 0 || i < ranges); i++)
-        code = get_range(ctl, &channel, starts[i], ends[i], &got);
+    int code = CTL_OK;
+    if (is_one)
+        code = get_one(ctl, &channel, starts[0], &got);
+    else if (ranges == 0)
+        code = get_range(ctl, &channel, 0, 0, &got); /* the newest messages */
+    else
+        for (size_t i = 0; code == CTL_OK && i < ranges; i++)
+            code = get_range(ctl, &channel, starts[i], ends[i], &got);
     if (code == CTL_OK && !ctl->flags.is_raw)
         code = show_got(ctl, &got);
 

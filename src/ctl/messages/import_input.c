@@ -12,6 +12,7 @@
 #include "text/words.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -122,8 +123,8 @@ static void write_members(struct import *import, const struct jvalue *line, cons
     }
 
     if (!import_has_seq(item) && !item->is_hole)
-        buf_printf(out, "%s\"import_position\":{\"timestamp\":%llu,\"count\":%llu}", out->len > 1 ? "," : "",
-                   (unsigned long long)item->import_position.time_ms, (unsigned long long)item->import_position.count);
+        buf_printf(out, "%s\"import_position\":{\"timestamp\":%" PRIu64 ",\"count\":%" PRIu64 "}",
+                   out->len > 1 ? "," : "", item->import_position.time_ms, item->import_position.count);
 }
 
 /* Reports the lines in import->unsent as failed, if there are any. */
@@ -133,8 +134,8 @@ static void report_unsent(struct import *import)
     if (import->unsent.start == 0)
         return;
 
-    snprintf(text, sizeof(text), "not stored, because line %llu has failed, and may be of the same channel",
-             (unsigned long long)import->stopped_by);
+    snprintf(text, sizeof(text), "not stored, because line %" PRIu64 " has failed, and may be of the same channel",
+             import->stopped_by);
     import_fail_lines(import, import->unsent.start, import->unsent.end, CTL_REFUSED, text);
     import->unsent.start = 0;
 }
@@ -191,8 +192,8 @@ static bool add_waiting(struct import *import, struct import_target *target)
             one->item.time_ms = target->first_ms;
         if (target->is_stopped && one->item.line > target->stray_line)
             leave_unsent(import, &one->item);
-        else
-            ret = ret && add_item(import, one->item, bytes_of(one->text, one->len));
+        else if (ret)
+            ret = add_item(import, one->item, bytes_of(one->text, one->len));
 
         import->waiting_bytes -= sizeof(*one) + one->len;
         target->waiting = one->next;

@@ -5,6 +5,7 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 static const char *const notes[OUTCOMES] = {
@@ -36,11 +37,13 @@ void import_count(struct import *import, uint64_t line, enum outcome outcome)
 {
     mutex_lock(&import->mutex);
     import->counts[outcome]++;
-    import->counts[STORED] += outcome == RETIMED;
-    import->counts[KNOWN] += outcome == DIFFERENT;
+    if (outcome == RETIMED)
+        import->counts[STORED]++;
+    if (outcome == DIFFERENT)
+        import->counts[KNOWN]++;
 
     if (import_is_dry_run(import) && notes[outcome] != NULL)
-        fprintf(stderr, "line %llu would be %s\n", (unsigned long long)line, notes[outcome]);
+        fprintf(stderr, "line %" PRIu64 " would be %s\n", line, notes[outcome]);
     mutex_unlock(&import->mutex);
 }
 
@@ -52,9 +55,9 @@ void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int
         import->code = code;
 
     if (first == last)
-        ctl_print_stderr("line %llu: %s\n", (unsigned long long)first, text);
+        ctl_print_stderr("line %" PRIu64 ": %s\n", first, text);
     else
-        ctl_print_stderr("lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
+        ctl_print_stderr("lines %" PRIu64 " to %" PRIu64 ": %s\n", first, last, text);
     mutex_unlock(&import->mutex);
 }
 
@@ -63,8 +66,8 @@ void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, 
     if (tries < RETRIES_MAX)
         ctl_sleep_ms(RETRY_MS);
     else
-        import_stop(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
-                                     (unsigned long long)line, RETRIES_MAX, problem));
+        import_stop(import, ctl_fail(CTL_UNREACHABLE, "line %" PRIu64 " has no result after %d attempts: %s", line,
+                                     RETRIES_MAX, problem));
 }
 
 bool import_is_transient(int status)
@@ -101,9 +104,8 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
         buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], others),
                    counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
 
-    buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
-               client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
-               (unsigned long long)counts[FAILED]);
+    buf_printf(&out, " in %.1f s (%s/s), %" PRIu64 " already existed, %" PRIu64 " failed\n", (double)elapsed_ms / 1000,
+               client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), counts[KNOWN], counts[FAILED]);
     return ctl_write_take(&out);
 }
 
@@ -129,11 +131,11 @@ static bool print_stopped_channels(const struct import *import)
     bool ret = false;
     for (const struct import_target *target = import->first_target; target != NULL; target = target->next) {
         if (target->failed_line != 0)
-            ctl_print_stderr("channel %u/%s has stopped at line %llu\n", target->channel.type, target->id,
-                             (unsigned long long)target->failed_line);
+            ctl_print_stderr("channel %u/%s has stopped at line %" PRIu64 "\n", target->channel.type, target->id,
+                             target->failed_line);
         else if (target->is_stopped)
-            ctl_print_stderr("channel %u/%s has stopped, because line %llu may belong to it\n", target->channel.type,
-                             target->id, (unsigned long long)target->stray_line);
+            ctl_print_stderr("channel %u/%s has stopped, because line %" PRIu64 " may belong to it\n",
+                             target->channel.type, target->id, target->stray_line);
         ret = ret || target->failed_line != 0;
     }
     return ret;
@@ -150,7 +152,7 @@ static void print_advice(const struct import *import)
         const char *advice = "can still be added: correct or remove it";
         if (line < import->last_sent_line)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
-        fprintf(stderr, "line %llu %s, and import again\n", (unsigned long long)line, advice);
+        fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);
     }
 }
 

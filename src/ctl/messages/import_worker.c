@@ -6,6 +6,7 @@
 #include "ctl/messages/settings.h"
 #include "text/words.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 /* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
@@ -62,8 +63,8 @@ static void fail_stopped(struct import_worker *worker, struct import_batch *batc
             continue;
 
         buf_clear(&worker->problem);
-        buf_printf(&worker->problem, "not stored, because line %llu of the same channel has failed",
-                   (unsigned long long)item->target->failed_line);
+        buf_printf(&worker->problem, "not stored, because line %" PRIu64 " of the same channel has failed",
+                   item->target->failed_line);
         import_fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
         first = 0;
     }
@@ -203,7 +204,8 @@ static bool select_items(struct import_worker *worker, struct import_batch *batc
 /* Sends the batch until each line has an outcome, or the import stops. */
 static void send_batch(struct import_worker *worker, struct import_batch *batch)
 {
-    for (unsigned tries = 0; !import_is_broken(worker->import) && select_items(worker, batch);) {
+    unsigned tries = 0;
+    while (!import_is_broken(worker->import) && select_items(worker, batch)) {
         send_items(worker);
 
         /* Only attempts without progress count towards the limit. sent_count is 0 if the request must be split. */

@@ -7,6 +7,7 @@
 #include "text/base64.h"
 #include "text/jwrite.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -85,7 +86,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
         code = ctl_write_json(ctl, node->raw, NULL);
     } else {
         struct buf out = BUF_INIT;
-        buf_printf(&out, "seq %llu, id %s%s\n", (unsigned long long)client_json_u64(node, "message_seq", 0),
+        buf_printf(&out, "seq %" PRIu64 ", id %s%s\n", client_json_u64(node, "message_seq", 0),
                    client_json_text(node, "message_id", "?"),
                    client_json_bool(node, "duplicate", false) ? ", already stored" : "");
         code = ctl_write_take(&out);
@@ -160,7 +161,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     if (ctl->is_json)
         ctl_append_tree(ctl, node, NULL, &out);
     else
-        buf_printf(&out, "version %llu%s%s, delete %s\n", (unsigned long long)jtree_get_u64(node, "version", 0),
+        buf_printf(&out, "version %" PRIu64 "%s%s, delete %s\n", jtree_get_u64(node, "version", 0),
                    jtree_get_bool(node, "duplicate", false) ? ", already stored" : "",
                    is_purging ? ", purge pending" : "", jtree_get_text(node, "delete_id", "?"));
 
@@ -184,7 +185,7 @@ int ctl_run_edit(struct ctl *ctl)
     struct client_reply reply;
     client_reply_init(&reply);
     ctl_channel_path(&channel, "/messages", &path);
-    buf_printf(&path, "/%llu", (unsigned long long)seq);
+    buf_printf(&path, "/%" PRIu64, seq);
 
     int code = begin_body(ctl, ctl->words[2], &body);
 
@@ -236,7 +237,7 @@ static int add_channel(const json_t *channel, void *arg)
     jwrite_comma(&channels->json);
     jtree_append(&channels->json, channel);
 
-    client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(channel, "channel_type", 0),
+    client_table_addf(table, "%" PRIu64 "/%s", jtree_get_u64(channel, "channel_type", 0),
                       jtree_get_text(channel, "channel_id", "?"));
     ctl_add_u64(table, channel, "slot");
     ctl_add_u64(table, channel, "first_seq");

@@ -99,7 +99,9 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
     *ret_is_denied = status == 403;
 
     /* ctl_ask prints no errors. After a failure, ctl_get repeats the request, and prints the error. */
-    int code = status == 200 || *ret_is_denied ? CTL_OK : ctl_get(ctl, holds_path, &reply);
+    int code = CTL_OK;
+    if (status != 200 && !*ret_is_denied)
+        code = ctl_get(ctl, holds_path, &reply);
 
     JTREE_EACH (item, json_object_get(reply, "holds"))
         add_line(out, JTREE_OBJECT({"hold", hold_of(item)}));
@@ -157,8 +159,8 @@ static int call(struct ctl_setting *setting, enum client_method method, const ch
     if (err == OK && reply.status < 300 && ret_reply != NULL)
         err = jtree_parse(buf_bytes(&reply.body), ret_reply, &why);
 
-    int code =
-        err != OK || reply.status >= 500 || reply.status == 429 ? CTL_UNREACHABLE : ctl_code_of_status(reply.status);
+    bool may_retry = err != OK || reply.status >= 500 || reply.status == 429;
+    int code = may_retry ? CTL_UNREACHABLE : ctl_code_of_status(reply.status);
     if (err != OK)
         buf_append_string(&setting->problem, why.text);
     else if (code != CTL_OK)
@@ -206,7 +208,9 @@ static int compare(struct ctl_setting *setting, json_t *present, const json_t *w
 
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
-    return setting->must_wait && !setting->is_dry_run ? refuse(setting, MUST_WAIT) : CTL_OK;
+    if (setting->must_wait && !setting->is_dry_run)
+        return refuse(setting, MUST_WAIT);
+    return CTL_OK;
 }
 
 /* Refuses limits for a channel that has messages after those of the import, because the limits could delete them. */
@@ -249,7 +253,7 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     json_t *reply = NULL;
     json_object_set_new(body, "dry_run", json_true());
     int code = call(setting, CLIENT_PUT, path, body, &reply);
-    unsigned long long messages = jtree_get_u64(reply, "message_count", 0);
+    uint64_t messages = jtree_get_u64(reply, "message_count", 0);
     json_object_del(body, "dry_run");
     json_decref(reply);
 

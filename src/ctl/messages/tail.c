@@ -6,10 +6,11 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { NEWEST = 10, PAGE = 1000, RETRY_MS = 1000 };
+enum { NEWEST = 10, PAGE = 1000, LIMIT_MAX = 10000, RETRY_MS = 1000 };
 
 struct tail_printer {
     struct ctl *ctl;
@@ -30,8 +31,7 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
         char time[CLOCK_TEXT_SIZE];
         struct buf line = BUF_INIT;
         clock_format(client_json_u64(message, "timestamp", 0), time);
-        buf_printf(&line, "%8llu  %s  %-12s  ", (unsigned long long)seq, time,
-                   client_json_text(message, "from_uid", ""));
+        buf_printf(&line, "%8" PRIu64 "  %s  %-12s  ", seq, time, client_json_text(message, "from_uid", ""));
         ctl_print_payload(message, tail->ctl->flags.is_wide, &line);
         client_append_plain(buf_bytes(&line), &out);
         buf_done(&line);
@@ -208,7 +208,9 @@ static void follow(struct tail_printer *tail)
 
     buf_clear(&tail->line);
     enum err err = client_call(tail->ctl->client, &request, &reply, &why);
-    if (err == OK && reply.status >= 400 && reply.status != 503 && reply.status != 429) {
+    bool is_refused = err == OK && reply.status >= 400;
+    bool is_busy = reply.status == 503 || reply.status == 429;
+    if (is_refused && !is_busy) {
         struct buf text = BUF_INIT;
         client_print_problem(reply.status, buf_bytes(&reply.body), &text);
         tail->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(&text));
@@ -227,8 +229,8 @@ int ctl_run_tail(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (ctl->is_json && !ctl->is_ndjson)
         return ctl_fail(CTL_USAGE, "tail writes messages as they come: use -o ndjson");
-    if (ctl->flags.has_limit && ctl->flags.limit > 10000)
-        return ctl_fail(CTL_USAGE, "--limit of tail is at most 10000; use export for more");
+    if (ctl->flags.has_limit && ctl->flags.limit > LIMIT_MAX)
+        return ctl_fail(CTL_USAGE, "--limit of tail is at most %d; use export for more", LIMIT_MAX);
 
     int code = show_newest(&tail);
     while (code == CTL_OK && ctl->flags.is_following) {
