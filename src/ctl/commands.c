@@ -155,12 +155,16 @@ const struct ctl_command *ctl_find_command(int count, char *const *words, int *r
     for (size_t i = ctl_commands_count; i-- > 0;) { /* backwards, to find "backup verify" before "backup" */
         const char *name = ctl_commands[i].name;
         size_t len = strcspn(name, " ");
-        bool is_first = count > 0 && strlen(words[0]) == len && memcmp(name, words[0], len) == 0;
+        bool has_first_word = count > 0 && strlen(words[0]) == len && memcmp(name, words[0], len) == 0;
+        if (!has_first_word)
+            continue;
+
         bool has_verb = name[len] == ' ';
-        if (is_first && (!has_verb || (count > 1 && strcmp(name + len + 1, words[1]) == 0))) {
-            *ret_taken = has_verb ? 2 : 1;
-            return &ctl_commands[i];
-        }
+        if (has_verb && (count < 2 || strcmp(name + len + 1, words[1]) != 0))
+            continue;
+
+        *ret_taken = has_verb ? 2 : 1;
+        return &ctl_commands[i];
     }
     return NULL;
 }

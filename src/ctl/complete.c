@@ -59,7 +59,8 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
 
     const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
     /* If the last word is the value of a flag, only the values of --output can be offered. */
-    if (before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME) {
+    bool is_value = before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME;
+    if (is_value) {
         if (strcmp(before->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     } else if (words[last][0] == '-') {

@@ -29,7 +29,8 @@ static int set_output(struct ctl *ctl, const struct ctl_command *command)
 static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *command)
 {
     bool ends_with_text = strstr(command->arguments, "TEXT|-") != NULL;
-    for (size_t i = 0; i + ends_with_text < ctl->words_count; i++)
+    size_t texts = ends_with_text ? 1 : 0;
+    for (size_t i = 0; i + texts < ctl->words_count; i++)
         if (ctl->words[i][0] == '\0')
             return true;
     return false;
@@ -82,6 +83,11 @@ static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const 
     return ctl->flags.is_help ? ctl_help_one(table, command) : run_command(ctl, command);
 }
 
+static bool is_help_flag(const char *word)
+{
+    return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
+}
+
 int ctl_main(int argc, char **argv)
 {
     struct ctl ctl = {
@@ -94,7 +100,7 @@ int ctl_main(int argc, char **argv)
         ctl_help_all(&table);
         return CTL_USAGE;
     }
-    if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)
+    if (is_help_flag(argv[1]))
         return ctl_help_for(&table, argc - 2, argv + 2);
     if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0)
         return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL;
@@ -102,7 +108,7 @@ int ctl_main(int argc, char **argv)
         return ctl_complete(&table, argc - 2, argv + 2);
 
     /* The flags that all commands accept may stand before the name of the command. */
-    int leading = ctl_flags_count_leading(&table, argc - 1, argv + 1), taken = 0;
+    int leading = ctl_flags_count_leading(&table, argc - 1, argv + 1);
     int rest = argc - 1 - leading;
     char **name = argv + 1 + leading;
     if (rest == 0 || name[0][0] == '-')
@@ -110,8 +116,9 @@ int ctl_main(int argc, char **argv)
     if (strcmp(name[0], "help") == 0)
         return ctl_help_for(&table, rest - 1, name + 1);
 
+    int taken = 0; /* the number of words in the name */
     const struct ctl_command *command = ctl_find_command(rest, name, &taken);
-    if (command == NULL && rest == 2 && (strcmp(name[1], "--help") == 0 || strcmp(name[1], "-h") == 0))
+    if (command == NULL && rest == 2 && is_help_flag(name[1])) /* as in `lethectl node --help` */
         return ctl_help_for(&table, 1, name);
     if (command == NULL)
         return ctl_unknown_command(rest, name);

@@ -173,13 +173,22 @@ struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const str
     return ret;
 }
 
+/* Returns whether a word has the form of a flag. "-" and "--" do not. */
+static bool is_flag(const char *word)
+{
+    return word[0] == '-' && word[1] != '\0' && strcmp(word, "--") != 0;
+}
+
 int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words)
 {
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     int at = 0;
-    while (at < count && words[at][0] == '-' && words[at][1] != '\0' && strcmp(words[at], "--") != 0) {
+    while (at < count && is_flag(words[at])) {
         const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(words[at]));
-        at += flag != NULL && flag->kind != FLAG_SWITCH && at + 1 < count ? 2 : 1;
+        bool takes_value = flag != NULL && flag->kind != FLAG_SWITCH;
+        at++;
+        if (takes_value && at < count)
+            at++;
     }
     return at;
 }

@@ -23,7 +23,9 @@ const size_t ctl_exit_rows_count = ARRAY_LEN(ctl_exit_rows);
 static const char *verb_of(const struct ctl_command *command, const char *noun)
 {
     size_t len = strlen(noun);
-    return strncmp(command->name, noun, len) == 0 && command->name[len] == ' ' ? command->name + len + 1 : NULL;
+    if (strncmp(command->name, noun, len) != 0 || command->name[len] != ' ')
+        return NULL;
+    return command->name + len + 1;
 }
 
 /* Appends a line with the name of the command, and its help up to the first semicolon. */
