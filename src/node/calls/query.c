@@ -8,7 +8,10 @@
  * another member is asked, up to three times in all. After that the read is refused; its outcome is never unknown.
  *
  * The receiving node turns the request into a normal READ call with the same consistency, and reads its store on a
- * read thread. All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
+ * read thread. A short read of rows in memory is done on the loop instead, because waking a thread and returning from
+ * it costs more than that read.
+ *
+ * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -25,6 +28,8 @@ enum {
     QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
     BODY_MAX_BYTES = 1024 * 1024, /* fits the largest request, a lookup of 2,001 client_msg_no values in one channel */
     ANSWER_HEAD_BYTES = 64,
+    SHORT_PAGE_MESSAGES = 100, /* limits of a page that the loop reads itself */
+    SHORT_PAGE_BYTES = 64 * 1024,
     BLOCK_LENGTH_MAX_BYTES = 10 /* the varint that buf_put_block writes before a block */
 };
 
@@ -360,6 +365,53 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     return err;
 }
 
+/* Appends the header that read_head reads. */
+static void put_head(struct asked *asked)
+{
+    buf_put_varint(&asked->encoded, asked->call.read.staleness_ms);
+    buf_put_varint(&asked->encoded, asked->call.read.queries_count);
+}
+
+/* Answers a query if that takes little time and needs no disk. Returns false otherwise, and after any error. */
+static bool try_short_query(struct node *node, struct msg_query query, struct arena *arena, struct msg_answer *ret)
+{
+    if (query.kind == MSG_QUERY_MESSAGE || query.kind == MSG_QUERY_CHANNEL)
+        return node_try_ask(node, &query, arena, ret, NULL) == OK;
+    if (query.kind != MSG_QUERY_PAGE || query.page.limit > SHORT_PAGE_MESSAGES)
+        return false;
+
+    /* The size of a page is unknown until it is read. So read only so much, and give up if the page is cut short. */
+    if (query.page.max_bytes == 0 || query.page.max_bytes > SHORT_PAGE_BYTES)
+        query.page.max_bytes = SHORT_PAGE_BYTES;
+    if (node_try_ask(node, &query, arena, ret, NULL) != OK)
+        return false;
+    return !ret->page.more || ret->page.messages_count == query.page.limit;
+}
+
+/* Fills asked->encoded if the read is a single short query. Returns false if a read thread must answer. */
+static bool answer_on_loop(struct asked *asked)
+{
+    if (asked->call.read.queries_count != 1)
+        return false;
+
+    const struct msg_query *query = &asked->call.read.queries[0];
+    struct msg_answer answer;
+    struct arena scratch;
+    arena_init(&scratch);
+    bool is_answered = try_short_query(asked->node, *query, &scratch, &answer);
+
+    if (is_answered) {
+        struct buf block = BUF_INIT;
+        msg_encode_answer(&block, query->kind, &answer);
+        put_head(asked);
+        buf_put_block(&asked->encoded, buf_bytes(&block));
+        buf_done(&block);
+    }
+
+    arena_done(&scratch);
+    return is_answered;
+}
+
 /* Answers all queries of a forwarded read from this node's store. Thread: background */
 static void asked_run(struct node_background_job *job)
 {
@@ -373,8 +425,7 @@ static void asked_run(struct node_background_job *job)
     }
 
     size_t max = call_max_body_bytes() - ANSWER_HEAD_BYTES;
-    buf_put_varint(&asked->encoded, call->read.staleness_ms);
-    buf_put_varint(&asked->encoded, call->read.queries_count);
+    put_head(asked);
     for (uint32_t i = 0; i < call->read.queries_count && asked->err == OK; i++)
         asked->err = answer_one(asked, &call->read.queries[i], max);
 }
@@ -391,8 +442,8 @@ static void asked_forget(struct node_background_job *job)
     asked_free(CONTAINER_OF(job, struct asked, job));
 }
 
-/* on_done of the READ call. Starts the background job that reads the store. Responds at once instead if the call was
- * refused, or if a third node has answered it. */
+/* on_done of the READ call. Reads the store, or starts the background job that does. Responds without a read if the
+ * call was refused, or if a third node has answered it. */
 static void asked_may_read(struct node_call *call, void *arg)
 {
     struct asked *asked = arg;
@@ -400,6 +451,11 @@ static void asked_may_read(struct node_call *call, void *arg)
     asked->why = call->why;
     if (call->err != OK || call->answer != NULL) {
         asked_respond(asked, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
+        return;
+    }
+
+    if (answer_on_loop(asked)) {
+        asked_done(&asked->job);
         return;
     }
 

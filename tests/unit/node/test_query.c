@@ -333,6 +333,52 @@ START_TEST(invalid_requests_of_a_peer_are_refused)
 }
 END_TEST
 
+/* Sends a node the request of a peer for a page of channel c. Returns whether it answers without a read thread. */
+static bool is_answered_on_loop(struct world *world, node_id id, uint64_t from_seq, uint32_t limit)
+{
+    struct msg_query query = page_query();
+    query.page.from_seq = from_seq;
+    query.page.limit = limit;
+    struct buf body = BUF_INIT;
+    buf_put_u8(&body, NODE_LINEARIZABLE);
+    buf_put_varint(&body, 0);
+    msg_encode_queries(&body, &query, 1);
+    struct call_request request = {.kind = CALL_QUERY, .hops = 1, .deadline_ms = 5000, .body = buf_bytes(&body)};
+
+    uint64_t before = metrics_of(world, id).reads_for_others_total;
+    world->machines[id].is_background_stalled = true;
+    node_receive_request(world_node(world, id), node_after(id, 3), &request);
+    world_run(world, 200);
+    bool ret = metrics_of(world, id).reads_for_others_total > before;
+
+    world->machines[id].is_background_stalled = false;
+    world_run(world, 1000);
+    ck_assert_uint_eq(metrics_of(world, id).reads_for_others_total, before + 1);
+    buf_done(&body);
+    return ret;
+}
+
+START_TEST(the_loop_reads_only_short_pages_from_memory)
+{
+    static char large[40 * 1024];
+    memset(large, 'x', sizeof(large) - 1);
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    send_many(world, leader, 10);
+    (void)test_send(world, leader, large);
+    (void)test_send(world, leader, large);
+
+    ck_assert(is_answered_on_loop(world, leader, 1, 10));
+    ck_assert(is_answered_on_loop(world, leader, 12, 100));
+    ck_assert(!is_answered_on_loop(world, leader, 12, 101)); /* too many messages could follow */
+    ck_assert(!is_answered_on_loop(world, leader, 11, 2));   /* too many bytes */
+
+    machine_slow_reads(&world->machines[leader], 5, 1);
+    ck_assert(!is_answered_on_loop(world, leader, 1, 10));
+    world_free(world);
+}
+END_TEST
+
 /* The leader is paused while it serves the read. The next leader is asked as soon as it is
  * known. */
 START_TEST(a_read_follows_a_change_of_leader)
@@ -429,10 +475,11 @@ END_TEST
 
 Suite *suite_query(void)
 {
-    return UNIT_SUITE(
-        "query", 30, every_kind_of_query_is_answered_by_the_leader, a_forwarded_read_shows_the_newest_state,
-        local_reads_are_refused_during_an_install, another_member_answers_when_the_leader_is_unreachable,
-        a_read_that_no_member_can_answer_is_refused, answers_that_are_too_large_end_early,
-        invalid_requests_of_a_peer_are_refused, a_read_follows_a_change_of_leader,
-        a_node_without_a_replica_refuses_instead_of_showing_nothing, a_forwarded_call_keeps_the_arguments_of_its_kind);
+    return UNIT_SUITE("query", 30, every_kind_of_query_is_answered_by_the_leader,
+                      a_forwarded_read_shows_the_newest_state, local_reads_are_refused_during_an_install,
+                      another_member_answers_when_the_leader_is_unreachable,
+                      a_read_that_no_member_can_answer_is_refused, answers_that_are_too_large_end_early,
+                      invalid_requests_of_a_peer_are_refused, the_loop_reads_only_short_pages_from_memory,
+                      a_read_follows_a_change_of_leader, a_node_without_a_replica_refuses_instead_of_showing_nothing,
+                      a_forwarded_call_keeps_the_arguments_of_its_kind);
 }
