@@ -475,8 +475,9 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
         if (is_import || has_late_condition) {
             struct why why;
             why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, %s",
-                    is_import ? "no message may have 'message_seq', 'import_position', 'deleted' or 'skipped'"
-                              : "only the first message may have 'expected_last_seq'");
+                    is_import
+                        ? "no message may have 'message_seq', 'import_position', 'deleted_range' or 'skipped_range'"
+                        : "only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
         }
