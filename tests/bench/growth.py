@@ -14,8 +14,9 @@ payload   32 B to 1 MiB: writes of 16 clients
 
 Each part uses a new cluster on loopback. Each measurement begins when earlier writes are flushed and compacted.
 The results are medians of the rounds, with the lowest and the highest value. Writes the tables
-to docs/growth.md, the plots to docs/images, and all results to docs/growth.json; parts that are not run keep
-their stored results, so --only '' just writes the page. --quick uses smaller stores and shorter runs.
+to docs/growth.md, the plots to docs/images, and all results to tests/bench/results/growth.json; parts that are not
+run keep their stored results, so --only '' just writes the page. With --output, the results are kept beside that
+page. --quick uses smaller stores and shorter runs.
 """
 import argparse
 import glob
@@ -144,10 +145,13 @@ def busiest_cost_us(run, cluster, *flags):
     def sample():
         return cluster.cpu_s(), sum(cluster.metric(node, "http_requests_total") for node in cluster.nodes)
 
-    # Each node gets a thread of the generator. A single one would be slower than the nodes, and leave them idle.
-    count = len(cluster.nodes)
-    words = [lib.LETHE_BENCH, "chat", "-t", cluster.servers(), "-c", CLIENTS_FOR_EACH_NODE * count, "--threads", count]
-    words += ["--sentences", sentences().name, "-d", "1h", "--timeout", "60s", "-q", *ROOMS, *flags]
+    # The generator stands for other machines. If it waited for a processor, the nodes would not be busy. If it
+    # interrupted them at each reply, they would pay for the switches. So it gets priority, but never preempts.
+    for pid in cluster.pids():
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            os.setpriority(os.PRIO_PROCESS, int(thread), 19)
+    words = ["chrt", "--batch", 0, lib.LETHE_BENCH, "chat", "-t", cluster.servers(), "--sentences", sentences().name]
+    words += ["-c", CLIENTS_FOR_EACH_NODE * len(cluster.nodes), "-d", "1h", "--timeout", "60s", "-q", *ROOMS, *flags]
 
     # Begin to count when the connections are open, and the clients know the leaders.
     settle(cluster)
@@ -519,10 +523,14 @@ def main():
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--seconds", type=int)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--output", default=os.path.join(lib.ROOT, "docs", "growth.md"))
+    parser.add_argument("--output")
     options = parser.parse_args()
     options.seconds = options.seconds or (3 if options.quick else 8)
-    stored = os.path.splitext(options.output)[0] + ".json"
+    if options.output:
+        stored = os.path.splitext(options.output)[0] + ".json"
+    else:
+        options.output = os.path.join(lib.ROOT, "docs", "growth.md")
+        stored = os.path.join(lib.ROOT, "tests", "bench", "results", "growth.json")
     results = {}
     for name in filter(None, options.only.split(",")):
         taken = {}
