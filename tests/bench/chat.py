@@ -246,6 +246,21 @@ def with_spread(values):
     return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
+def ratio(run, kind, key):
+    """Lethe's median divided by that of PostgreSQL, or None if the run lacks one of the two systems."""
+    own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
+    return statistics.median(own) / statistics.median(other) if own and other else None
+
+
+def ratio_range(ratios):
+    lowest, highest = f"{min(ratios):.2f}", f"{max(ratios):.2f}"
+    return f"{lowest} x" if lowest == highest else f"{lowest} to {highest} x"
+
+
+def nodes_text(count):
+    return "1 node" if count == 1 else f"{count} nodes"
+
+
 def table(run, is_quiet):
     rows = [
         ("batch", "cpu_us", "CPU time for a message in a batch, us"),
@@ -259,73 +274,76 @@ def table(run, is_quiet):
         rows += [(kind, "per_second", f"{title}: per second") for kind, title in KINDS.items()]
     lines = [
         "",
-        (
-            f"| {run['nodes']} node{'s' * (run['nodes'] > 1)}, {run['messages']:,} messages | Lethe | PostgreSQL |"
-            " Lethe / PostgreSQL |"
-        ),
+        f"| {nodes_text(run['nodes'])}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
         "|---|--:|--:|--:|",
     ]
     for kind, key, title in rows:
         own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
-        ratio = f"{statistics.median(own) / statistics.median(other):.2f} x" if own and other else "–"
-        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {ratio} |")
+        relative = ratio_range([ratio(run, kind, key)]) if own and other else "–"
+        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {relative} |")
     return lines
 
 
-def page_lines(report):
+def result_lines(report):
+    """The ratios in brief, for the top of the page. There are none unless both systems were measured."""
+    runs = [run for run in report["runs"] if "lethe" in run and "postgresql" in run]
+    if not runs:
+        return []
+
+    counts = sorted({run["nodes"] for run in runs})
+    sizes = " and ".join(f"{size:,}" for size in sorted({run["messages"] for run in runs}))
     lines = [
-        "## A chat, compared with PostgreSQL",
+        "**A chat, [compared with PostgreSQL](#a-chat-compared-with-postgresql).** The table divides the cost in Lethe",
+        f"by that in PostgreSQL, so below 1 Lethe is cheaper. It covers stores of {sizes} messages.",
         "",
-        (
-            "Both systems get the same messages of `lethe-bench chat`: 200,000 rooms, of which a thousandth gets a"
-            " tenth of the messages;"
-        ),
-        (
-            "five writers in each room; a `client_msg_no` of 32 hex digits; payloads of about 70 bytes. Four clients"
-            " fill the store with"
-        ),
-        (
-            "batches of 1,000 messages over all rooms. At each size, 32 clients then send single messages, read pages"
-            " of up to 50"
-        ),
-        (
-            f"messages, and delete: up to {MEASURED:,} requests of each kind. Twice as many reads, or half as many"
-            " writes, warm up before them,"
-        ),
-        "and background work has ended when they begin. Both systems keep a record of each delete.",
-        "",
-        (
-            "PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its"
-            " schema, statements and"
-        ),
-        (
-            "settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have"
-            " synced each commit;"
-        ),
-        (
-            f"its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for its"
-            " caches; the machine has more memory than the files need."
-        ),
-        "",
-        (
-            "CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have"
-            " ended. For batches"
-        ),
-        (
-            "they are averages from the empty store on, and include a last flush or checkpoint. The other rows lack"
-            " work that a system"
-        ),
-        (
-            "defers for longer, such as removing deleted messages from its files. They include the pages that"
-            " PostgreSQL writes to make"
-        ),
-        "room in its buffers, although batches changed them.",
-        "",
-        f"The figures are medians of {report['rounds']} round(s), with the lowest and highest value in parentheses.",
-        "",
-        f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
-        + ("" if report["is_quiet"] else " Other programs ran on the machine, so rates are left out."),
+        f"| Lethe / PostgreSQL | {' | '.join(map(nodes_text, counts))} |",
+        "|---" + "|--:" * len(counts) + "|",
     ]
+    rows = [(kind, "cpu_us", f"CPU time for a {title}") for kind, title in KINDS.items()]
+    rows += [
+        ("batch", "cpu_us", "CPU time for a message in a batch"),
+        ("batch", "written_bytes", "bytes written for a message in a batch"),
+        ("batch", "table_bytes", "disk space for a message"),
+    ]
+    for kind, key, title in rows:
+        cells = [ratio_range([ratio(run, kind, key) for run in runs if run["nodes"] == count]) for count in counts]
+        lines.append(f"| {title} | {' | '.join(cells)} |")
+    return lines + [""]
+
+
+METHOD = f"""\
+Both systems get the same messages of `lethe-bench chat`. There are 200,000 rooms with five writers each, and a
+thousandth of the rooms gets a tenth of the messages. A message has a payload of about 70 bytes, and a `client_msg_no`
+of 32 hex digits. Both systems keep a record of each delete. For each size of the store:
+
+1. Four clients fill the store with batches of 1,000 messages over all rooms.
+2. {CLIENTS} clients send single messages, read pages of up to 50 messages, and delete: up to {MEASURED:,} requests of
+   each kind. Before them, twice as many reads or half as many writes warm the system up, and background work ends.
+
+PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema,
+statements and settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have
+synced each commit. Its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for
+its caches, and the machine has more memory than the files need.
+
+CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have ended.
+
+- For batches, they are averages from the empty store on, and include a last flush or checkpoint.
+- The other rows lack work that a system defers for longer, such as removing deleted messages from its files. They
+  include the pages that PostgreSQL writes to make room in its buffers, although batches changed those pages.
+"""
+
+
+def page_lines(report):
+    lines = ["## A chat, compared with PostgreSQL", "", METHOD]
+    if report["rounds"] == 1:
+        lines.append("The figures are from one round.")
+    else:
+        lines.append(f"The figures are medians of {report['rounds']} rounds, with their range in parentheses.")
+
     for run in report["runs"]:
         lines += table(run, report["is_quiet"])
-    return lines + [""]
+
+    origin = f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
+    if not report["is_quiet"]:
+        origin += " Other programs ran on the machine, so rates are left out."
+    return lines + ["", origin, ""]

@@ -6,11 +6,14 @@
     python3 -m tests.bench.compare --erasures [--gb 2,9] [--parts PART,...] [--count N] [--blocked N] [--stores DIR]
                                    [--busy] [--output FILE]
     python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
+    python3 -m tests.bench.compare --page       write the page again from the stored results, without measuring
 
 Starts three nodes of a system on loopback, with data in a temporary folder, runs the same load against it, and
 continues with the next system. The results are medians of --rounds (default: 3). The other systems are Debian
-packages; --install installs missing ones, otherwise they are skipped. Writes docs/benchmarks.md and
-docs/benchmarks.json. Nothing else should run on the machine.
+packages; --install installs missing ones, otherwise they are skipped. Nothing else should run on the machine.
+
+Writes the page docs/benchmarks.md, and stores its figures in tests/bench/results/benchmarks.json. A page with another
+--output keeps its figures beside it, such as trial.json for trial.md, and leaves the stored ones alone.
 
 --chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node and on three, at the
 sizes of --millions. It counts CPU time and bytes, which hardly change if other programs run; say so with --busy.
@@ -45,6 +48,8 @@ from tests import lib
 from . import chat, erasure_page, erasures
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
+PAGE = os.path.join(lib.ROOT, "docs", "benchmarks.md")
+STORED_RESULTS = os.path.join(lib.ROOT, "tests", "bench", "results", "benchmarks.json")
 PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
 
 
@@ -344,11 +349,12 @@ class Rabbitmq(Cluster):
 
 
 SYSTEMS = (Lethe, Etcd, Rabbitmq, Nats, Redis)
+SINGLE_SENDS = ("put-1", "put-64", "put-256", "put-1k-256")
 ROWS = (
     ("put-1", "one message of 128 B per request, 1 client"),
-    ("put-64", "the same, 64 clients"),
-    ("put-256", "the same, 256 clients"),
-    ("put-1k-256", "1 KiB, 256 clients"),
+    ("put-64", "one message of 128 B per request, 64 clients"),
+    ("put-256", "one message of 128 B per request, 256 clients"),
+    ("put-1k-256", "one message of 1 KiB per request, 256 clients"),
     (
         "bulk",
         (
@@ -356,7 +362,7 @@ ROWS = (
             " connections"
         ),
     ),
-    ("bulk-ndjson", "the same, NDJSON"),
+    ("bulk-ndjson", "bulk writes as NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
     ("point-local", "read of one message from the local replica"),
     ("page", "read of 100 messages, linearizable, 64 clients"),
@@ -424,16 +430,44 @@ def summary_lines(report):
             rounds = [one["per_second"] for one in report["runs"]["lethe"][row]]
             lines.append(f"| {title} | {min(rounds):,.0f} | {max(rounds):,.0f} |")
     ahead = [
-        f"{name} in \"{title}\" ({got[name][row]['per_second'] / own[row]['per_second']:.1f} times)"
+        f"- {name}, {got[name][row]['per_second'] / own[row]['per_second']:.1f} times: {title}"
         for row, title in ROWS
         for name in got
         if name != "lethe" and row in own and row in got[name] and got[name][row]["per_second"] > own[row]["per_second"]
     ]
-    return lines + [
+    if not ahead:
+        return lines + ["", "No other system is faster than Lethe in any row."]
+    return lines + ["", "Where another system is faster than Lethe:", "", *ahead]
+
+
+def rates_result_lines(report):
+    """Lethe's rates of single sends in brief, for the top of the page. There are none if Lethe was not measured."""
+    got = report["medians"]
+    if "lethe" not in got:
+        return []
+
+    rates = {row: got["lethe"][row]["per_second"] for row in SINGLE_SENDS}
+    lines = [
+        "**Single sends, [compared with other systems](#few-channels-compared-with-etcd-rabbitmq-nats-and-redis).**",
+        f"Three nodes of Lethe on one machine store {rates['put-1']:,.0f} messages a second for one client, and",
+        f"{rates['put-256']:,.0f} for 256 clients. Lethe replies when {Lethe.durability}.",
         "",
-        ("Faster than Lethe: " + "; ".join(ahead) if ahead else "No other system is faster than Lethe in any row")
-        + ".",
     ]
+    others = [system for system in SYSTEMS if system.name in got and system is not Lethe]
+    if not others:
+        return lines
+
+    lines += [
+        "The table divides the rate of Lethe by that of the other system, so above 1 Lethe is faster. It covers 1 to",
+        "256 clients.",
+        "",
+        "| system | Lethe / system | a successful reply of that system means |",
+        "|---|--:|---|",
+    ]
+    for system in others:
+        ratios = [rate / got[system.name][row]["per_second"] for row, rate in rates.items()]
+        lines.append(f"| {system.name} | {chat.ratio_range(ratios)} | {system.durability} |")
+    return lines + [""]
 
 
 def rates_lines(report):
@@ -514,7 +548,14 @@ def rates_lines(report):
     return lines
 
 
+def is_same_path(one, other):
+    return os.path.realpath(one) == os.path.realpath(other)
+
+
 def json_path(page):
+    """Where a page keeps its figures. Only the page of the documentation uses the stored results."""
+    if is_same_path(page, PAGE):
+        return STORED_RESULTS
     return os.path.splitext(page)[0] + ".json"
 
 
@@ -524,6 +565,37 @@ def stored_results(page):
     return {}
 
 
+INTRODUCTION = """\
+This page shows what Lethe costs in CPU time and disk writes, and how fast it is beside other systems. The results come
+first. The later sections have the methods, the machine and all figures. Rates depend on the machine, so compare ratios.
+"""
+HOW_TO_REPEAT = """\
+## Measure it yourself
+
+`make bench-compare` generates this page. It measures the rates; with `ARGS=--chat` the chat, and with `ARGS=--erasures`
+the erasures. The figures are stored in `tests/bench/results/benchmarks.json`, and `ARGS=--page` writes the page from
+them without measuring. To leave the page and its figures as they are, add `--output FILE` to `ARGS`.
+"""
+
+
+def write_page(path, report):
+    """Writes the results in brief, and then a section for each comparison that the report has."""
+    results, sections = [], []
+    if "chat" in report:
+        results += chat.result_lines(report["chat"])
+        sections += chat.page_lines(report["chat"])
+    if "erasures" in report:
+        results += erasure_page.result_lines(report["erasures"])
+        sections += erasure_page.page_lines(report["erasures"])
+    if "medians" in report:
+        results += rates_result_lines(report)
+        sections += rates_lines(report)
+
+    with open(path, "w", encoding="utf8") as file:
+        file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, HOW_TO_REPEAT]))
+    print(f"wrote {path}")
+
+
 def save(path, results):
     """Writes the page and its JSON file, with the stored results that these do not replace."""
     report = stored_results(path)
@@ -531,21 +603,15 @@ def save(path, results):
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
     with open(json_path(path), "w", encoding="utf8") as file:
         json.dump(report, file, indent=1, sort_keys=True)
-    lines = [
-        "# Benchmarks",
-        "",
-        (
-            "`make bench-compare` generates this page: its first part with `ARGS=--chat`, and its second with"
-            " `ARGS=--erasures`."
-        ),
-        "",
-    ]
-    lines += chat.page_lines(report["chat"]) if "chat" in report else []
-    lines += erasure_page.page_lines(report["erasures"]) if "erasures" in report else []
-    lines += rates_lines(report) if "medians" in report else []
-    with open(path, "w", encoding="utf8") as file:
-        file.write("\n".join(lines))
-    print(f"wrote {path}")
+    write_page(path, report)
+
+
+def rewrite_page(path):
+    report = stored_results(path)
+    if not report:
+        raise SystemExit(f"bench-compare: {json_path(path)} has no results")
+    write_page(path, report)
+    return 0
 
 
 def conditions(options, flags, has_postgresql):
@@ -607,7 +673,7 @@ def quick(seconds):
     """Measures Lethe once, and compares the ratios to its row put-64 with the stored ones. This shows changes of single
     rows on any machine, but not a change of all rows together."""
     try:
-        with open(os.path.join(lib.ROOT, "docs", "benchmarks.json"), encoding="utf8") as file:
+        with open(STORED_RESULTS, encoding="utf8") as file:
             stored = json.load(file)["medians"]["lethe"]
     except (OSError, ValueError, KeyError):
         stored = {}
@@ -637,7 +703,8 @@ def main():
     parser.add_argument("--only", default=",".join(s.name for s in (*SYSTEMS, chat.Postgresql)))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=8)
-    parser.add_argument("--output", default=os.path.join(lib.ROOT, "docs", "benchmarks.md"))
+    parser.add_argument("--output", default=PAGE, help="the page to write (default: docs/benchmarks.md)")
+    parser.add_argument("--page", action="store_true", help="write the page from its stored results; measure nothing")
     parser.add_argument("--quick", action="store_true", help="measure only Lethe, and compare with the stored results")
     parser.add_argument("--chat", action="store_true", help="compare the costs of a chat with PostgreSQL")
     parser.add_argument("--millions", default="1,4", help="--chat: numbers of messages (default: 1,4)")
@@ -660,6 +727,11 @@ def main():
     )
     parser.add_argument("--busy", action="store_true", help="--chat, --erasures: other programs run on the machine")
     options = parser.parse_args()
+    if not is_same_path(options.output, PAGE) and is_same_path(json_path(options.output), STORED_RESULTS):
+        parser.error("the figures of this --output would replace the stored results; choose another name")
+
+    if options.page:
+        return rewrite_page(options.output)
     if options.quick:
         return quick(options.seconds)
     wanted = options.only.split(",")

@@ -31,6 +31,11 @@ def mb_of_erasure(run, name):
     return extra_mb(run, name) / run[name]["erasures"]
 
 
+def routine_ratio(run):
+    """The bytes that the routine purges write within one erasure.deadline, relative to the size of the tables."""
+    return PURGES_IN_DEADLINE * extra_mb(run, "routine") / (1000 * run["routine"]["before"]["gb"])
+
+
 def cost(run, name):
     return f"{mb_of_erasure(run, name):,.0f}; {run[name]['wait_s']:.1f}"
 
@@ -73,9 +78,7 @@ RATIOS = {
     "p99 of sends in the real chat: with erasures / without": lambda run: (
         f"{run['chat_user']['p99_ms'] / quiet_p99_ms(run, 'chat_user'):.1f} x"
     ),
-    "bytes of the routine purges within one `erasure.deadline` / the tables": lambda run: (
-        f"{PURGES_IN_DEADLINE * extra_mb(run, 'routine') / (1000 * run['routine']['before']['gb']):.1f} x"
-    ),
+    "bytes of the routine purges within one `erasure.deadline` / the tables": lambda run: f"{routine_ratio(run):.1f} x",
 }
 PLAIN = {
     "to erase a message: MB written; seconds until the certificate": lambda run: cost(run, "message"),
@@ -181,16 +184,55 @@ def origin_lines(runs):
     return [line for text, names in titles.items() for line in (f"{' and '.join(names)}: {text}", "")]
 
 
+def result_lines(report):
+    """The main figures of the largest store, for the top of the page. Each needs its phase of the real chat."""
+    runs = runs_of(report)
+    if not runs:
+        return []
+
+    run, items = runs[-1], []
+    if "chat_user" in run:
+        items.append(
+            f"- Erasing a user of {ROOMS_OF_USER} rooms writes {mb_of_erasure(run, 'chat_user'):,.0f} MB, if a user is"
+            f" erased every {PERIOD_S} seconds. The certificate of erasure is ready after"
+            f" {run['chat_user']['wait_s']:.1f} seconds."
+        )
+    if "chat_rare" in run:
+        items.append(f"- The first erasure after a pause writes {mb_of_erasure(run, 'chat_rare'):,.0f} MB.")
+    if "routine" in run:
+        items.append(
+            f"- The routine purges, which remove all other deleted messages, write {routine_ratio(run):.1f} times the"
+            " size of the store in each `erasure.deadline` (a day by default)."
+        )
+    if not items:
+        return []
+
+    return [
+        f"**[Erasures](#erasures-beside-sends).** On a node with {run['gb']:.1f} GB, beside {RATE:,} sends a second and"
+        " a retention rule:",
+        "",
+        *items,
+        "",
+    ]
+
+
 INTRODUCTION = f"""\
+An *erasure* deletes messages and at once removes their bytes from the *tables*, the data files of a node. The *routine
+purge* does that later for all other deletes. This benchmark measures how much both write, and how they delay sends.
+
 One node gets {RATE:,} sends of the chat in each second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, a user with old
-messages in {ROOMS_OF_USER} rooms is erased, and the benchmark waits for the certificate. Large payloads that do not
-compress give the store its size. The bytes are those passed to `write`, less those that the same workload writes
-without erasures and purges. They include the flushes and compactions of the sends, which would otherwise come later.
+messages in {ROOMS_OF_USER} rooms is erased, and the benchmark waits for the certificate of erasure. Large payloads that
+do not compress give the store its size, which is at the top of each column.
+
+The bytes are those passed to `write`, less those that the same workload writes without erasures and purges. They
+include the flushes and compactions of the sends, which would otherwise come later. Where a row names several figures,
+semicolons separate them. A factor in parentheses compares the p99 latency of sends with that without erasures.
 """
 ABOUT_REAL_CHAT = f"""\
-In the *real chat*, a retention rule lets old messages of all rooms expire as fast as users send. For each 100 sends,
-one message is deleted and one is edited. Half of these are {RECENT_S} seconds old, and the others have any age. Each
-erased user has deleted one message and edited another, and some of their messages have expired.
+There are two workloads: *sends alone*, and the *real chat*. In the real chat, a retention rule lets old messages of all
+rooms expire as fast as users send. For each 100 sends, one message is deleted and one is edited. Half of these are
+{RECENT_S} seconds old, and the others have any age. Each erased user has deleted one message and edited another, and
+some of their messages have expired.
 
 The benchmark starts a routine purge by lowering `erasure.deadline`. A node runs {PURGES_IN_DEADLINE} of them within
 each deadline, so the ratio of the bytes counts the measured one {PURGES_IN_DEADLINE} times.
@@ -198,7 +240,15 @@ each deadline, so the ratio of the bytes counts the measured one {PURGES_IN_DEAD
 
 
 def blocked_lines(result):
-    return ["### Blocked users", "", *table("sends alone", PLAIN, result["runs"]), origin_text(result["origin"]), ""]
+    return [
+        "### Blocked users",
+        "",
+        "The same erasures, in a store without blocked users and in one with many:",
+        "",
+        *table("sends alone", PLAIN, result["runs"]),
+        origin_text(result["origin"]),
+        "",
+    ]
 
 
 def bulk_lines(result):
