@@ -62,7 +62,7 @@ say = @printf '%-6s %s\n'
 endif
 
 # ---- modules: each links only the modules in its NEED_ line --------------------------------------
-MODULES := base text sys raft wire raftlog store msg snapshot certificate net node http client ctl config restore load
+MODULES := base text sys raft wire raftlog store msg backup certificate net node http client ctl config restore load
 NEED_base :=
 NEED_text := base
 NEED_sys := base
@@ -71,16 +71,16 @@ NEED_wire := raft base
 NEED_raftlog := base sys
 NEED_store := raftlog base sys
 NEED_msg := store raftlog sys wire raft base
-NEED_snapshot := wire raft base
+NEED_backup := wire raft base
 NEED_certificate := text sys base
 NEED_net := wire sys raft base
 NEED_node := certificate text net msg store raftlog raft wire sys base
-NEED_http := snapshot text node certificate net msg store raftlog raft wire sys base
+NEED_http := backup text node certificate net msg store raftlog raft wire sys base
 NEED_client := text sys base
 # ctl uses only the code of msg and store that checks the rows of a backup, and so does not load RocksDB.
-NEED_ctl := snapshot msg store wire raft certificate client text sys base
+NEED_ctl := backup msg store wire raft certificate client text sys base
 NEED_config := text sys base
-NEED_restore := snapshot msg store raftlog wire raft sys base
+NEED_restore := backup msg store raftlog wire raft sys base
 NEED_load := client text sys base
 # A module is a folder of src, except for the load generator.
 FOLDER_load := tests/bench/load
@@ -89,7 +89,7 @@ FOLDER_load := tests/bench/load
 PACKAGES_base := zlib libxxhash
 PACKAGES_text := jansson
 PACKAGES_store := rocksdb libcrypto
-PACKAGES_snapshot := libzstd
+PACKAGES_backup := libzstd
 PACKAGES_certificate := libcrypto
 PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
 PACKAGES_http := libmicrohttpd gnutls

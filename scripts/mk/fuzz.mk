@@ -18,14 +18,14 @@ CLANG ?= $(firstword $(shell command -v clang 2>/dev/null))
 FUZZ_SANITIZE := address,undefined
 FUZZ_HELPERS := tests/unit/node/helpers.c tests/unit/wire/values.c tests/unit/wire/probe.c tests/fuzz/judge.c \
                 $(addprefix tests/unit/msg/,history.c model.c model_compare.c remote_probe.c rig.c transfer.c)
-FUZZ_MODULES := config restore snapshot node $(filter-out net,$(NEED_node))
+FUZZ_MODULES := config restore backup node $(filter-out net,$(NEED_node))
 FUZZ_SOURCES := $(FUZZ_HELPERS) $(filter-out src/node/real/%,$(foreach module,$(FUZZ_MODULES),$(call sources,$(module)))) \
                 $(addprefix src/http/,messages/batch.c messages/etag.c messages/message_input.c messages/payload.c \
                                       request/cursor.c request/json_fields.c request/path.c request/position.c request/query.c request/reply.c request/tokens.c) \
                 $(wildcard tests/lib/c/mem*.c tests/lib/c/world*.c)
 FUZZ_CFLAGS = -std=gnu11 -g -O1 -fno-omit-frame-pointer $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' $(TEST_FLAGS) \
               -Isrc -I. -iquote tests/lib/c $(PACKAGE_FLAGS) -MMD -MP -fno-sanitize-recover=all
-FUZZ_LIBS = -Wl,--as-needed $(call libs,base sys store snapshot config certificate http tests)
+FUZZ_LIBS = -Wl,--as-needed $(call libs,base sys store backup config certificate http tests)
 FUZZ_OBJECTS := $(FUZZ_SOURCES:%.c=$(BUILD)/fuzz/clang/%.o)
 
 # Depends on this file, because a source added to the list may be older than the archive.

@@ -10,11 +10,11 @@ SIM_NODE := node_sim node_witness node_clients node_checks node_expect \
             node_senders node_holds node_time node_import node_rolling node_space node_volumes node_readers node_waiters node_consumers node_edits node_progress node_backend
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
 SIM_CORE_LIBS := $(call archives,raft base)
-SIM_NODE_LIBS := $(TEST_LIB) $(call archives,restore snapshot text node $(NEED_node))
+SIM_NODE_LIBS := $(TEST_LIB) $(call archives,restore backup text node $(NEED_node))
 SCENARIOS := $(sort $(wildcard tests/sim/scenarios/*/*.txt))
 
 $(BUILD)/sim/scenario: $(call sim_objs,run $(SIM_SHARED) $(SIM_CORE) $(SIM_NODE) founding_backend) $(SIM_NODE_LIBS)
-	$(call link,snapshot node $(NEED_node))
+	$(call link,backup node $(NEED_node))
 
 $(BUILD)/sim/sim-core: $(call sim_objs,sim_core $(SIM_SHARED) $(SIM_CORE)) $(SIM_CORE_LIBS)
 	$(call link,base)
@@ -31,10 +31,10 @@ SIM_NODE_OBJS := $(call sim_objs,sim_node $(SIM_SHARED) $(SIM_NODE))
 SIM_NODE_PROGRAMS := $(BUILD)/sim/sim-node $(BUILD)/sim/sim-founding
 
 $(BUILD)/sim/sim-node: $(SIM_NODE_OBJS) $(SIM_NODE_LIBS)
-	$(call link,snapshot node $(NEED_node))
+	$(call link,backup node $(NEED_node))
 
 $(BUILD)/sim/sim-founding: $(call sim_objs,sim_founding founding_backend $(SIM_SHARED)) $(SIM_NODE_LIBS)
-	$(call link,snapshot node $(NEED_node))
+	$(call link,backup node $(NEED_node))
 
 .PHONY: sim-node sim-rocks sim-founding
 sim-founding: $(BUILD)/sim/sim-founding

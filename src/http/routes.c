@@ -177,7 +177,7 @@ const struct route routes[] = {
     {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait_for wait"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
-    {"GET", "/v1/admin/backup", "backup", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW},
+    {"GET", "/v1/admin/backup", "backup", backup_run, ROLE_ADMIN, .offers = {MEDIA_RAW},
      .parameters = "since_index slot"},
     {"POST", "/v1/admin/backup:confirm", "confirm_backup", backup_confirm_run, ROLE_ADMIN, .offers = JSON,
      .takes = TAKES_JSON, .members = "cluster_id full"},

@@ -468,9 +468,9 @@ static enum err boot_again(struct group *group, struct why *why)
 
     node->tail_bytes -= group->tail.bytes;
     tail_done(&group->tail);
-    group->tail = (struct log_tail){0};
+    group->tail = (struct group_log_tail){0};
     group->config_rows_count = 0;
-    raft_log_reset(group);
+    group_log_reset(group);
     group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
     atomic_store(&group->is_diverged, false);

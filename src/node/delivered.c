@@ -103,7 +103,7 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
         if (entry->result != NULL) {
             stats_deletes(node, entry->result);
             if (entry->result->deleted.logged) {
-                raft_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
+                group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
             if (entry->result->kind == COMMAND_DELETE_JOB)
@@ -183,7 +183,7 @@ static void written_done(struct node *node, struct node_disk_job *job)
     for (uint32_t i = 0; i < write->tickets_count; i++)
         group_persisted(node_group(node, write->tickets[i].slot), write->tickets[i].seq);
     for (uint32_t i = 0; i < write->compactions_count; i++)
-        raft_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
+        group_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     tasks_done(&job->write_tasks);

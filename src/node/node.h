@@ -352,17 +352,17 @@ void node_watch_read_thread(struct node *node, uint32_t number);
 MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
                               struct msg_answer *ret, struct why *why);
 
-struct msg_snapshot;
-struct snapshot_head;
+struct msg_backup;
+struct backup_head;
 /* Opens the rows of head->slot in this node's store for a backup since head->since. Call it after a linearizable
  * READ. Sets the members of head that describe the cluster and the log position. The caller closes *ret
- * (msg/snapshot.h).
+ * (msg/backup.h).
  * Errors: as node_ask */
-MUST_USE enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret,
-                                     struct why *why);
-/* As msg_snapshot_next, but also reports damaged rows and disk failures to the node. */
-MUST_USE enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot,
-                                     struct bytes *ret_rows, bool *ret_is_last, struct why *why);
+MUST_USE enum err node_open_backup(struct node *node, struct backup_head *head, struct msg_backup **ret,
+                                   struct why *why);
+/* As msg_backup_next, but also reports damaged rows and disk failures to the node. */
+MUST_USE enum err node_read_backup(struct node *node, uint32_t slot, struct msg_backup *backup, struct bytes *ret_rows,
+                                   bool *ret_is_last, struct why *why);
 
 /* ---- waiting for new data -------------------------------------------------------------------- */
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.

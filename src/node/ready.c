@@ -76,7 +76,7 @@ static void ready_entry(struct group *group, const struct raft_entry *entry)
                                 .payload = payload == NULL ? BYTES_NONE : blob_bytes(payload)};
     store_put_entry(batch, group->slot, &row);
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
-    raft_log_appended(group, row.payload.len);
+    group_log_appended(group, row.payload.len);
 
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_expect(group, entry->pos.index, payload);
@@ -91,10 +91,10 @@ static void ready_persist(struct group *group, const struct raft_update *update)
 
     /* An install has finished. It has replaced the rows and the log, so what was known about them is void. */
     if (update->flags & RAFT_UPDATE_INSTALLED) {
-        assert(!raft_log_is_compacting(group));
+        assert(!group_log_is_compacting(group));
         receiver_installed(group, update);
         ready_limit_replay(group, group->last.index);
-        raft_log_reset(group);
+        group_log_reset(group);
         checks_forget(group);
     }
 
@@ -103,7 +103,7 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
         receiver_begin(group, &update->install_in, update->leader, update->term);
         replica_returns(group);
-        raft_log_continue(group);
+        group_log_continue(group);
     }
 
     if (update->truncate_from != 0)
@@ -163,7 +163,7 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
      * Any other error stops the node. */
     enum err err = store_iter_done(iter);
     if (err == ERR_CORRUPT && from + count <= group->applied)
-        raft_log_damaged(group, from + count);
+        group_log_damaged(group, from + count);
     else if (err != OK)
         node_fail(node, err, "cannot read log entries for a peer");
     return count;
@@ -228,7 +228,7 @@ static void ready_send_range(struct group *group, const struct raft_packet *pack
         ready_transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
-        if (raft_log_has_damaged(group)) /* do not retry before the next heartbeat */
+        if (group_log_has_damaged(group)) /* do not retry before the next heartbeat */
             raft_unreachable(group->raft, packet->to);
     }
 
@@ -432,7 +432,7 @@ static void ready_evict(struct node *node)
     for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > node->options.buffer_bytes; i++) {
         /* The first group varies with the time, so that no group always loses its entries first. */
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
-        struct log_tail *tail = &group->tail;
+        struct group_log_tail *tail = &group->tail;
         uint64_t before = tail->bytes;
         if (tail->first < tail->next && tail->first <= group->applied)
             tail_evict(tail, tail->first + (group->applied - tail->first) / 4);

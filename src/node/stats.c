@@ -193,7 +193,7 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->first_index = group->base.index + 1;
     view->last_index = status.last.index;
     view->log_count = status.last.index - group->base.index;
-    view->log_bytes = raft_log_bytes(group);
+    view->log_bytes = group_log_bytes(group);
 
     view->amnesia = status.amnesia && view->holds; /* amnesia never ends on a node without a replica, so hide it */
     view->state = group->state;

@@ -21,7 +21,7 @@ static void check_indexes(const struct raft *raft)
 
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
-    assert(log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
+    assert(raft_log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
 }
 
 /* Asserts that the configurations are valid, and belong to ascending entries of the log. */
@@ -35,7 +35,7 @@ static void check_configs(const struct raft *raft)
             assert(at->pos.index > raft->configs[i - 1].pos.index);
             assert(at->pos.index > raft->log.base.index);
             assert(at->pos.index <= raft->log.last);
-            assert(log_term(&raft->log, at->pos.index) == at->pos.term);
+            assert(raft_log_term(&raft->log, at->pos.index) == at->pos.term);
         }
         assert(at->config.voters_count == 0 || member_is_valid(&at->config));
     }
@@ -96,7 +96,7 @@ static void check_peers(const struct raft *raft)
 
 void raft_check(const struct raft *raft)
 {
-    log_check(&raft->log);
+    raft_log_check(&raft->log);
     check_indexes(raft);
     check_configs(raft);
     check_roles(raft);

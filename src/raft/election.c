@@ -74,7 +74,7 @@ static void ask(struct raft *raft, node_id voter)
 
     struct raft_packet *packet = out_packet(raft, pre ? RAFT_PREVOTE : RAFT_VOTE, voter);
     packet->number = raft->campaign;
-    packet->pos = log_last(&raft->log);
+    packet->pos = raft_log_last(&raft->log);
     if (raft->campaign_transfer)
         packet->flags |= RAFT_TRANSFER;
 

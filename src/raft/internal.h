@@ -69,7 +69,7 @@ struct raft {
     /* the last ticket that was issued, and the last that is durable */
     uint64_t seq, durable_seq;
 
-    uint8_t role; /* enum raft_role */
+    enum raft_role role;
     node_id leader;
     uint64_t leader_boot; /* start counter of the leader */
     bool role_changed, leader_changed, config_changed;

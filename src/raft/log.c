@@ -7,7 +7,7 @@
  * above `floor`, the applied index.
  *
  * When entries are overwritten while they are being written, the finished write must not make the new entries count
- * as durable. So log_truncate lowers `high` in all pending writes. */
+ * as durable. So raft_log_truncate lowers `high` in all pending writes. */
 #include "raft/log.h"
 
 #include <stdlib.h>
@@ -55,7 +55,7 @@ static void push_sum(struct raft_log *log, uint32_t size_bytes)
 }
 
 /* Returns pending write number i; 0 is the oldest. */
-static struct log_pending *pending_at(const struct raft_log *log, uint32_t i)
+static struct raft_log_pending *pending_at(const struct raft_log *log, uint32_t i)
 {
     return &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
 }
@@ -70,7 +70,7 @@ static void push_run(struct raft_log *log, raft_term term, raft_index first)
     log->trail[log->trail_count++] = (struct raft_trail_run){term, first};
 }
 
-void log_init(struct raft_log *log, const struct raft_boot *boot)
+void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
 {
     memset(log, 0, sizeof(*log));
     log->base = boot->base;
@@ -91,7 +91,7 @@ void log_init(struct raft_log *log, const struct raft_boot *boot)
     }
 }
 
-void log_done(struct raft_log *log)
+void raft_log_done(struct raft_log *log)
 {
     free(log->trail);
     free(log->sums);
@@ -114,7 +114,7 @@ static uint32_t run_of(const struct raft_log *log, raft_index index)
     return low == 0 ? log->trail_count : low - 1;
 }
 
-raft_term log_term(const struct raft_log *log, raft_index index)
+raft_term raft_log_term(const struct raft_log *log, raft_index index)
 {
     if (index < log->base.index || index > log->last)
         return 0;
@@ -125,12 +125,12 @@ raft_term log_term(const struct raft_log *log, raft_index index)
     return index >= newest->first ? newest->term : log->trail[run_of(log, index)].term;
 }
 
-struct raft_pos log_last(const struct raft_log *log)
+struct raft_pos raft_log_last(const struct raft_log *log)
 {
-    return (struct raft_pos){log_term(log, log->last), log->last};
+    return (struct raft_pos){raft_log_term(log, log->last), log->last};
 }
 
-struct raft_pos log_find_hint(const struct raft_log *log, raft_index index, raft_term term)
+struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index, raft_term term)
 {
     if (index > log->last)
         index = log->last;
@@ -147,9 +147,9 @@ struct raft_pos log_find_hint(const struct raft_log *log, raft_index index, raft
     return log->base;
 }
 
-void log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
+void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
 {
-    raft_term before = log_term(log, log->last);
+    raft_term before = raft_log_term(log, log->last);
     assert(term >= before);
 
     push_sum(log, size_bytes);
@@ -158,7 +158,7 @@ void log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
     log->last++;
 }
 
-void log_truncate(struct raft_log *log, raft_index from)
+void raft_log_truncate(struct raft_log *log, raft_index from)
 {
     assert(from > log->base.index && from > log->floor);
     if (from > log->last)
@@ -172,7 +172,7 @@ void log_truncate(struct raft_log *log, raft_index from)
     if (log->durable > log->last)
         log->durable = log->last;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        struct log_pending *p = pending_at(log, i);
+        struct raft_log_pending *p = pending_at(log, i);
         if (p->high > log->last)
             p->high = log->last;
     }
@@ -197,29 +197,29 @@ static void cut_trail(struct raft_log *log, raft_index to)
         log->trail[0].first = to + 1;
 }
 
-void log_compact(struct raft_log *log, raft_index to)
+void raft_log_compact(struct raft_log *log, raft_index to)
 {
     assert(to >= log->base.index && to <= log->last);
     if (to == log->base.index)
         return;
 
-    raft_term term = log_term(log, to);
+    raft_term term = raft_log_term(log, to);
     cut_trail(log, to);
     log->base = (struct raft_pos){term, to};
     if (log->floor < to)
-        log_raise_floor(log, to);
+        raft_log_raise_floor(log, to);
 }
 
-bool log_survives(const struct raft_log *log, struct raft_pos target)
+bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
 {
-    return target.index >= log->floor && log_term(log, target.index) == target.term;
+    return target.index >= log->floor && raft_log_term(log, target.index) == target.term;
 }
 
-void log_install(struct raft_log *log, struct raft_pos target)
+void raft_log_install(struct raft_log *log, struct raft_pos target)
 {
-    if (log_survives(log, target)) {
-        log_compact(log, target.index);
-        log_raise_floor(log, target.index);
+    if (raft_log_survives(log, target)) {
+        raft_log_compact(log, target.index);
+        raft_log_raise_floor(log, target.index);
         return;
     }
 
@@ -237,12 +237,12 @@ void log_install(struct raft_log *log, struct raft_pos target)
     log->durable = 0; /* nothing counts as durable until the write that ends the install has finished */
 }
 
-void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
+void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
 {
     /* If the ring is full, move its elements to the start of one with twice the size. */
     if (log->pending_count == log->pending_capacity) {
         uint32_t capacity = log->pending_capacity == 0 ? PENDING_MIN : log->pending_capacity * 2;
-        struct log_pending *bigger = alloc_array(capacity, sizeof(*bigger));
+        struct raft_log_pending *bigger = alloc_array(capacity, sizeof(*bigger));
         for (uint32_t i = 0; i < log->pending_count; i++)
             bigger[i] = *pending_at(log, i);
         free(log->pending);
@@ -251,11 +251,11 @@ void log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
         log->pending_first = 0;
     }
 
-    *pending_at(log, log->pending_count) = (struct log_pending){seq, high};
+    *pending_at(log, log->pending_count) = (struct raft_log_pending){seq, high};
     log->pending_count++;
 }
 
-void log_persisted(struct raft_log *log, uint64_t seq)
+void raft_log_persisted(struct raft_log *log, uint64_t seq)
 {
     while (log->pending_count > 0 && log->pending[log->pending_first].seq <= seq) {
         raft_index high = log->pending[log->pending_first].high;
@@ -266,19 +266,19 @@ void log_persisted(struct raft_log *log, uint64_t seq)
     }
 }
 
-uint64_t log_ticket_of(const struct raft_log *log, raft_index index)
+uint64_t raft_log_ticket_of(const struct raft_log *log, raft_index index)
 {
     if (index <= log->durable)
         return 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p = pending_at(log, i);
+        const struct raft_log_pending *p = pending_at(log, i);
         if (p->high >= index)
             return p->seq;
     }
     return UINT64_MAX;
 }
 
-void log_raise_floor(struct raft_log *log, raft_index to)
+void raft_log_raise_floor(struct raft_log *log, raft_index to)
 {
     assert(to <= log->last);
     if (to <= log->floor)
@@ -295,12 +295,12 @@ void log_raise_floor(struct raft_log *log, raft_index to)
     }
 }
 
-uint64_t log_bytes(const struct raft_log *log, raft_index from, raft_index to)
+uint64_t raft_log_bytes(const struct raft_log *log, raft_index from, raft_index to)
 {
     return from >= to ? 0 : sum_get(log, to) - sum_get(log, from);
 }
 
-raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes)
+raft_index raft_log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes)
 {
     assert(first > log->floor && first <= last && last <= log->last);
     uint64_t start = sum_get(log, first - 1);
@@ -318,7 +318,7 @@ raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last
     return low;
 }
 
-void log_check(const struct raft_log *log)
+void raft_log_check(const struct raft_log *log)
 {
     assert(log->base.index <= log->last);
     assert(log->durable <= log->last);
@@ -340,7 +340,7 @@ void log_check(const struct raft_log *log)
     /* The pending writes are in the order of their tickets. */
     uint64_t seq = 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p = pending_at(log, i);
+        const struct raft_log_pending *p = pending_at(log, i);
         assert(p->seq > seq && p->high <= log->last);
         seq = p->seq;
     }

@@ -8,7 +8,7 @@
 
 /* A write that is not durable yet. Once the write with the ticket (sequence number) `seq` is durable, so are all
  * entries up to `high`. */
-struct log_pending {
+struct raft_log_pending {
     uint64_t seq;
     raft_index high;
 };
@@ -28,43 +28,43 @@ struct raft_log {
     raft_index floor;
     uint64_t floor_sum; /* if sums is NULL: the total payload size up to floor */
 
-    struct log_pending *pending; /* owned, ascending; a ring */
+    struct raft_log_pending *pending; /* owned, ascending; a ring */
     uint32_t pending_first, pending_count, pending_capacity;
 };
 
-void log_init(struct raft_log *log, const struct raft_boot *boot);
-void log_done(struct raft_log *log);
+void raft_log_init(struct raft_log *log, const struct raft_boot *boot);
+void raft_log_done(struct raft_log *log);
 
 /* Term of an entry; 0 below base and above last. */
-raft_term log_term(const struct raft_log *log, raft_index index);
-struct raft_pos log_last(const struct raft_log *log);
+raft_term raft_log_term(const struct raft_log *log, raft_index index);
+struct raft_pos raft_log_last(const struct raft_log *log);
 /* Returns the last entry at or below index whose term is at most `term`, or base. A log that contains the entry
  * (index, term) cannot match this log beyond the result (thesis 3.5, accelerated backtracking). */
-struct raft_pos log_find_hint(const struct raft_log *log, raft_index index, raft_term term);
+struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index, raft_term term);
 
-void log_append(struct raft_log *log, raft_term term, uint32_t size_bytes);
+void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes);
 /* Deletes the entries from `from` on. */
-void log_truncate(struct raft_log *log, raft_index from);
-void log_compact(struct raft_log *log, raft_index to);
+void raft_log_truncate(struct raft_log *log, raft_index from);
+void raft_log_compact(struct raft_log *log, raft_index to);
 /* Whether the log keeps its entries above target when an install ends at target. It does if it contains the target,
- * and no later entry is applied. Otherwise log_install empties the log. */
-bool log_survives(const struct raft_log *log, struct raft_pos target);
-void log_install(struct raft_log *log, struct raft_pos target);
+ * and no later entry is applied. Otherwise raft_log_install empties the log. */
+bool raft_log_survives(const struct raft_log *log, struct raft_pos target);
+void raft_log_install(struct raft_log *log, struct raft_pos target);
 
 /* Records that the ticket `seq` makes all entries up to high durable. */
-void log_ticket(struct raft_log *log, uint64_t seq, raft_index high);
-void log_persisted(struct raft_log *log, uint64_t seq);
+void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high);
+void raft_log_persisted(struct raft_log *log, uint64_t seq);
 /* Returns the ticket that makes the entry durable: 0 if it is durable, UINT64_MAX if no ticket covers it yet. */
-uint64_t log_ticket_of(const struct raft_log *log, raft_index index);
+uint64_t raft_log_ticket_of(const struct raft_log *log, raft_index index);
 
 /* Forgets the sizes of the entries up to `to`, the new applied index. */
-void log_raise_floor(struct raft_log *log, raft_index to);
+void raft_log_raise_floor(struct raft_log *log, raft_index to);
 /* Returns the total payload size of the entries from + 1 to `to`. Requires from >= floor. */
-uint64_t log_bytes(const struct raft_log *log, raft_index from, raft_index to);
+uint64_t raft_log_bytes(const struct raft_log *log, raft_index from, raft_index to);
 /* Returns the end of the longest range from `first` to at most `last` whose payloads fit in max_bytes. The range
  * always includes `first`. Requires first > floor. */
-raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes);
+raft_index raft_log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes);
 
-void log_check(const struct raft_log *log);
+void raft_log_check(const struct raft_log *log);
 
 #endif

@@ -35,7 +35,7 @@ static uint64_t ticket_of_hard_state(const struct raft *raft)
 uint64_t out_ticket_of(const struct raft *raft, raft_index index)
 {
     uint64_t hard = ticket_of_hard_state(raft);
-    uint64_t entries = log_ticket_of(&raft->log, index);
+    uint64_t entries = raft_log_ticket_of(&raft->log, index);
     if (entries == UINT64_MAX)
         entries = raft->seq + 1; /* no ticket covers the entry yet, so the next update writes it */
     return MAX(entries, hard);
@@ -168,8 +168,8 @@ static raft_index apply_limit(const struct raft *raft)
         return raft->handed;
 
     /* Limit the bytes that the driver is applying. If it is applying nothing, it gets one entry of any size. */
-    uint64_t applying = log_bytes(&raft->log, raft->applied, raft->handed);
-    uint64_t next_entry = log_bytes(&raft->log, raft->handed, raft->handed + 1);
+    uint64_t applying = raft_log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t next_entry = raft_log_bytes(&raft->log, raft->handed, raft->handed + 1);
     if (raft->handed > raft->applied && applying + next_entry > raft->options.apply_max_bytes)
         return raft->handed;
     return limit;
@@ -184,10 +184,10 @@ static void take_apply(struct raft *raft, struct raft_update *update)
     if (limit == raft->handed)
         return;
 
-    uint64_t applying = log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t applying = raft_log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t max = raft->options.apply_max_bytes;
     uint64_t room = applying < max ? max - applying : 0;
-    update->apply_to = log_fit(&raft->log, raft->handed + 1, limit, room);
+    update->apply_to = raft_log_fit(&raft->log, raft->handed + 1, limit, room);
     raft->handed = update->apply_to;
 }
 
@@ -222,7 +222,7 @@ static void take_ticket(struct raft *raft, const struct outbox *out, struct raft
     if (has_entries)
         update->flags |= RAFT_UPDATE_ENTRIES;
     if (has_entries || out->installed)
-        log_ticket(&raft->log, raft->seq, raft->log.last);
+        raft_log_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
 /* Sets the update's flags for the changes since the last update. */
@@ -249,7 +249,7 @@ static void take_flags(struct raft *raft, const struct outbox *out, struct raft_
  * is still in amnesia after a restart. */
 static struct raft_pos promised(const struct raft *raft)
 {
-    struct raft_pos last = log_last(&raft->log), acked = raft->promised;
+    struct raft_pos last = raft_log_last(&raft->log), acked = raft->promised;
     bool is_behind = last.term < acked.term || (last.term == acked.term && last.index < acked.index);
     return raft->amnesia && is_behind ? acked : last;
 }

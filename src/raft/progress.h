@@ -20,20 +20,20 @@ struct progress {
     uint64_t session;
     uint64_t boot;       /* highest start counter of the peer; 0: unknown */
     uint64_t match_boot; /* start counter of the peer when it acknowledged match */
-    uint8_t state;       /* enum raft_progress_state */
-    bool learner;        /* not a voter */
-    bool active;         /* sent something since the leader last checked for a majority (CheckQuorum) */
-    bool probe_sent;     /* PROBE: waiting for the reply */
-    bool unfilled;       /* the size of the last APPEND is unknown: send no more until raft_filled */
-    bool amnesia;        /* the peer is in amnesia, and does not count towards a majority (R19) */
-    bool damaged;        /* the peer is quarantined: it counts towards a majority, but cannot lead */
-    bool unable;         /* the peer cannot lead, because its disk is slow or it is stopping */
-    bool forgot;         /* the peer lacks entries that it acknowledged, and does not know that yet */
-    bool is_applying;    /* the peer has committed entries that it has not applied yet */
-    bool needs_install;  /* list the peer in update.installs until an install is offered */
-    bool ordered;        /* the peer must get a full install, even if entries or a delta would bring it up to date */
-    bool offered;        /* `install` was offered */
-    bool accepted;       /* the peer has accepted `install` */
+    enum raft_progress_state state;
+    bool learner;       /* not a voter */
+    bool active;        /* sent something since the leader last checked for a majority (CheckQuorum) */
+    bool probe_sent;    /* PROBE: waiting for the reply */
+    bool unfilled;      /* the size of the last APPEND is unknown: send no more until raft_filled */
+    bool amnesia;       /* the peer is in amnesia, and does not count towards a majority (R19) */
+    bool damaged;       /* the peer is quarantined: it counts towards a majority, but cannot lead */
+    bool unable;        /* the peer cannot lead, because its disk is slow or it is stopping */
+    bool forgot;        /* the peer lacks entries that it acknowledged, and does not know that yet */
+    bool is_applying;   /* the peer has committed entries that it has not applied yet */
+    bool needs_install; /* list the peer in update.installs until an install is offered */
+    bool ordered;       /* the peer must get a full install, even if entries or a delta would bring it up to date */
+    bool offered;       /* `install` was offered */
+    bool accepted;      /* the peer has accepted `install` */
     /* The last entry that the peer has acknowledged, the next one to send, and the last one that it has applied. */
     raft_index match, next, applied;
     raft_index sent_commit; /* the commit index in the last APPEND */

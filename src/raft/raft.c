@@ -46,7 +46,7 @@ static void boot_configs(struct raft *raft, const struct raft_boot *boot)
  * towards a majority (R19). A lost term or vote is restored from the file. */
 static void boot_promise(struct raft *raft, const struct raft_boot *boot)
 {
-    struct raft_pos last = log_last(&raft->log), promised = boot->promised_last;
+    struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;
     bool vote_differs = boot->promised_vote != 0 && raft->vote != boot->promised_vote;
     bool term_behind = boot->promised_term > raft->term || (boot->promised_term == raft->term && vote_differs);
     bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
@@ -81,7 +81,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     /* Restore the state on disk. The applied index can be beyond the log only during an install, or after damage. */
     raft->term = boot->term;
     raft->vote = boot->vote;
-    log_init(&raft->log, boot);
+    raft_log_init(&raft->log, boot);
     bool bad_applied = boot->applied > boot->last;
     raft->applied = bad_applied ? raft->log.floor : boot->applied;
     raft->handed = raft->applied;
@@ -116,7 +116,7 @@ void raft_free(struct raft *raft)
         progress_done(&raft->peers[i]);
     free(raft->peers);
     free(raft->configs);
-    log_done(&raft->log);
+    raft_log_done(&raft->log);
     read_done_all(raft);
     out_done(&raft->out[0]);
     out_done(&raft->out[1]);
@@ -190,7 +190,7 @@ void raft_persisted(struct raft *raft, uint64_t seq)
         return;
 
     raft->durable_seq = seq;
-    log_persisted(&raft->log, seq);
+    raft_log_persisted(&raft->log, seq);
 
     /* This node's own vote and its own entries count only once they are durable (R4). */
     election_own_vote(raft);
@@ -206,7 +206,7 @@ void raft_applied(struct raft *raft, raft_index index)
         return;
     if (index > raft->applied) {
         raft->applied = index;
-        log_raise_floor(&raft->log, index);
+        raft_log_raise_floor(&raft->log, index);
         state_applied(raft);
     }
 }
@@ -216,7 +216,7 @@ void raft_compacted(struct raft *raft, raft_index to)
     assert(to <= raft->applied); /* only the driver knows whether their effects are on disk too (R12) */
     if (to <= raft->log.base.index)
         return;
-    log_compact(&raft->log, to);
+    raft_log_compact(&raft->log, to);
     member_compact(raft, to);
 }
 

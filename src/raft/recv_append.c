@@ -42,7 +42,7 @@ static raft_index applying_to(const struct raft *raft)
 static void ack(struct raft *raft, const struct raft_packet *request, raft_index index)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
-    reply->pos = (struct raft_pos){log_term(&raft->log, index), index};
+    reply->pos = (struct raft_pos){raft_log_term(&raft->log, index), index};
     reply->wait_seq = out_ticket_of(raft, index);
 }
 
@@ -60,7 +60,7 @@ static void refuse(struct raft *raft, const struct raft_packet *request, struct 
 
 bool raft_has_backlog(const struct raft *raft)
 {
-    return log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
+    return raft_log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
 }
 
 /* Whether this follower is so far behind with applying that it accepts no new entries. Only committed entries count
@@ -77,7 +77,7 @@ static void truncate(struct raft *raft, raft_index from)
     assert(from > raft->commit);
     assert(from > raft->verified);
     out_truncate(raft, from);
-    log_truncate(&raft->log, from);
+    raft_log_truncate(&raft->log, from);
     member_truncate(raft, from);
     if (raft->verified >= from)
         raft->verified = from - 1;
@@ -86,7 +86,7 @@ static void truncate(struct raft *raft, raft_index from)
 /* Appends one of the leader's entries to the log, and lists it for writing. */
 static void take_entry(struct raft *raft, const struct raft_entry *entry)
 {
-    log_append(&raft->log, entry->pos.term, entry->size_bytes);
+    raft_log_append(&raft->log, entry->pos.term, entry->size_bytes);
     out_entry(raft, entry);
     if (entry->kind == RAFT_ENTRY_CONFIG)
         member_push(raft, entry->pos, entry->config);
@@ -103,7 +103,7 @@ static raft_index merge_entries(struct raft *raft, const struct raft_packet *pac
         const struct raft_entry *entry = &packet->entries[i];
 
         /* Keep an entry that the log already has. A late APPEND must not remove the entries that follow it. */
-        if (entry->pos.index <= raft->log.last && log_term(&raft->log, entry->pos.index) == entry->pos.term) {
+        if (entry->pos.index <= raft->log.last && raft_log_term(&raft->log, entry->pos.index) == entry->pos.term) {
             end = entry->pos.index;
             continue;
         }
@@ -151,7 +151,7 @@ static bool has_entry(const struct raft_log *log, struct raft_pos pos)
         return false;
     if (pos.term == 0) /* only the position before the first entry has no term */
         return pos.index == 0;
-    return log_term(log, pos.index) == pos.term;
+    return raft_log_term(log, pos.index) == pos.term;
 }
 
 enum err recv_append(struct raft *raft, const struct raft_packet *packet)
@@ -164,7 +164,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
 
     /* Nothing is appended during an install (R17B), or to a damaged log. */
     if (raft->installing || raft->suspect) {
-        refuse(raft, packet, log_last(&raft->log));
+        refuse(raft, packet, raft_log_last(&raft->log));
         return OK;
     }
 
@@ -178,7 +178,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). If it
      * has, the two logs are equal up to that entry (thesis 3.5). */
     if (!has_entry(&raft->log, packet->pos)) {
-        refuse(raft, packet, log_find_hint(&raft->log, before, packet->pos.term));
+        refuse(raft, packet, raft_log_find_hint(&raft->log, before, packet->pos.term));
         return OK;
     }
     if (before > raft->log.last || before < raft->log.floor)
@@ -308,7 +308,7 @@ static void hear_refusal(struct raft *raft, struct progress *p, const struct raf
 
     /* Find the last entry of this log that can match the peer's hint. If the hint is below the base, use it as it
      * is: `next` then falls below the base too, and replicate_peer starts an install. */
-    struct raft_pos hint = log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
+    struct raft_pos hint = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
     raft_index at = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
     if (progress_refuse(p, packet->pos.index, at, raft->log.base.index))
         raft->replicate_wanted = true;
@@ -385,7 +385,7 @@ static void probe_again(struct raft *raft, struct progress *p)
     } else if (p->state == RAFT_REPLICATE && p->match + 1 < p->next) {
         struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
         packet->number = p->session;
-        packet->pos = (struct raft_pos){log_term(&raft->log, p->next - 1), p->next - 1};
+        packet->pos = (struct raft_pos){raft_log_term(&raft->log, p->next - 1), p->next - 1};
         packet->commit = raft->commit;
         packet->first = p->next;
         packet->last = p->next - 1;

@@ -18,7 +18,7 @@
 static bool has_target(const struct raft *raft, struct raft_pos target)
 {
     return target.index <= raft->commit ||
-           (target.index <= raft->verified && log_term(&raft->log, target.index) == target.term);
+           (target.index <= raft->verified && raft_log_term(&raft->log, target.index) == target.term);
 }
 
 /* Adds an INSTALL_REPLY about this session to the next update. */
@@ -152,11 +152,11 @@ static void finish(struct raft *raft)
     struct raft_pos target = raft->install.target;
 
     /* If the install empties the log, its unwritten changes are dropped too. */
-    if (!log_survives(&raft->log, target)) {
+    if (!raft_log_survives(&raft->log, target)) {
         out->entries_count = 0;
         out->truncate_from = 0;
     }
-    log_install(&raft->log, target);
+    raft_log_install(&raft->log, target);
     member_install(raft, &raft->install);
     out->installed = true;
     out->install = raft->install;

@@ -12,7 +12,7 @@ enum { GIVE_WAY_TICKS = 3 };
 /* Whether a log that ends at pos is at least as up-to-date as this one, including entries that are not durable yet. */
 static bool is_recent(const struct raft *raft, struct raft_pos pos)
 {
-    struct raft_pos last = log_last(&raft->log);
+    struct raft_pos last = raft_log_last(&raft->log);
     return pos.term > last.term || (pos.term == last.term && pos.index >= last.index);
 }
 

@@ -36,7 +36,7 @@ bool replicate_advance_commit(struct raft *raft)
         index = raft->log.last;
     if (index <= raft->commit)
         return false;
-    if (log_term(&raft->log, index) != raft->term)
+    if (raft_log_term(&raft->log, index) != raft->term)
         return false;
 
     state_set_commit(raft, index);
@@ -50,7 +50,7 @@ bool replicate_advance_commit(struct raft *raft)
 
 bool replicate_has_own_term_commit(const struct raft *raft)
 {
-    return log_term(&raft->log, raft->commit) == raft->term;
+    return raft_log_term(&raft->log, raft->commit) == raft->term;
 }
 
 void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t count)
@@ -58,7 +58,7 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
     for (uint32_t i = 0; i < count; i++) {
         struct raft_entry *entry = &entries[i];
         entry->pos = (struct raft_pos){raft->term, raft->log.last + 1};
-        log_append(&raft->log, raft->term, entry->size_bytes);
+        raft_log_append(&raft->log, raft->term, entry->size_bytes);
         out_entry(raft, entry);
         if (entry->kind == RAFT_ENTRY_CONFIG)
             member_push(raft, entry->pos, entry->config);
@@ -102,7 +102,7 @@ static void send_range(struct raft *raft, struct progress *p, raft_index first, 
 {
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
     packet->number = p->session;
-    packet->pos = (struct raft_pos){log_term(&raft->log, first - 1), first - 1};
+    packet->pos = (struct raft_pos){raft_log_term(&raft->log, first - 1), first - 1};
     packet->commit = raft->commit;
     packet->first = first;
     packet->last = last;
@@ -124,8 +124,8 @@ static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t 
     *ret_known = first > raft->log.floor;
     *ret_bytes = budget;
     if (*ret_known) {
-        last = log_fit(&raft->log, first, last, budget);
-        *ret_bytes = log_bytes(&raft->log, first - 1, last);
+        last = raft_log_fit(&raft->log, first, last, budget);
+        *ret_bytes = raft_log_bytes(&raft->log, first - 1, last);
     }
     return last;
 }
@@ -290,7 +290,7 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
     }
     /* The limit does not apply while nothing is uncommitted. Otherwise a proposal larger than the limit could never
      * succeed. */
-    uint64_t uncommitted = log_bytes(&raft->log, raft->commit, raft->log.last);
+    uint64_t uncommitted = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
     if (bytes > 0 && uncommitted > 0 && uncommitted + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
 

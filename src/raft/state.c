@@ -12,7 +12,7 @@ static void set_role(struct raft *raft, enum raft_role role)
 {
     if (raft->role != role)
         raft->role_changed = true;
-    raft->role = (uint8_t)role;
+    raft->role = role;
 }
 
 void state_set_leader(struct raft *raft, node_id leader)
@@ -151,7 +151,7 @@ bool state_leader_is_fresh(const struct raft *raft)
  * entries that earlier leaders have committed. */
 uint64_t state_current_tick(const struct raft *raft)
 {
-    if (raft->role != RAFT_LEADER || log_term(&raft->log, raft->applied) != raft->term)
+    if (raft->role != RAFT_LEADER || raft_log_term(&raft->log, raft->applied) != raft->term)
         return raft->current_tick;
     return replicate_confirmed_tick(raft);
 }
@@ -204,7 +204,7 @@ void state_check_amnesia(struct raft *raft)
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;
 
-    if (log_term(&raft->log, raft->commit) != raft->term || raft->log.durable < raft->commit)
+    if (raft_log_term(&raft->log, raft->commit) != raft->term || raft->log.durable < raft->commit)
         return;
 
     /* The lost entries must be durable again, and must come from the leader's log. */

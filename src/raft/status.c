@@ -6,7 +6,7 @@
 
 enum raft_role raft_role(const struct raft *raft)
 {
-    return (enum raft_role)raft->role;
+    return raft->role;
 }
 
 raft_term raft_current_term(const struct raft *raft)
@@ -16,7 +16,7 @@ raft_term raft_current_term(const struct raft *raft)
 
 raft_term raft_term_at(const struct raft *raft, raft_index index)
 {
-    return log_term(&raft->log, index);
+    return raft_log_term(&raft->log, index);
 }
 
 /* Returns -1 if the voter is low on disk space, else 1, as a vote for quorum_majority_vote. */
@@ -126,14 +126,14 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->verified = raft->verified;
     ret->durable = raft->log.durable;
     ret->base = raft->log.base;
-    ret->last = log_last(&raft->log);
+    ret->last = raft_log_last(&raft->log);
     ret->seq = raft->seq;
     ret->durable_seq = raft->durable_seq;
 
     ret->config = *member_config(raft);
     ret->config_pos = member_config_pos(raft);
     ret->config_pending = member_config_pos(raft).index > raft->commit;
-    ret->uncommitted_bytes = log_bytes(&raft->log, raft->commit, raft->log.last);
+    ret->uncommitted_bytes = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
     ret->stale_ticks = current_tick == 0 ? UINT64_MAX : raft->tick - current_tick;
     ret->install = raft->install;
 

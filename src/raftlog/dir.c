@@ -15,29 +15,29 @@ enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
  * options files. */
 enum { SPARE_BYTES = 3 << 20 };
 
-struct log_dir {
-    struct log_files files;
+struct raftlog_dir {
+    struct raftlog_files files;
     char *path; /* owned */
 };
 
-struct log_file {
+struct raftlog_file {
     int fd;
 };
 
 /* Returns the path of the file with this number. The caller frees it. */
-static char *path_of(const struct log_files *files, uint32_t number)
+static char *path_of(const struct raftlog_files *files, uint32_t number)
 {
     struct buf buf = BUF_INIT;
-    buf_printf(&buf, "%s/%06u.log", CONTAINER_OF(files, const struct log_dir, files)->path, number);
+    buf_printf(&buf, "%s/%06u.log", CONTAINER_OF(files, const struct raftlog_dir, files)->path, number);
     char *path = alloc_string(buf_string(&buf));
     buf_done(&buf);
     return path;
 }
 
-static enum err dir_list(struct log_files *files, struct buf *ret, struct why *why)
+static enum err dir_list(struct raftlog_files *files, struct buf *ret, struct why *why)
 {
     struct file_names names = {0};
-    enum err err = file_list(CONTAINER_OF(files, struct log_dir, files)->path, &names, why);
+    enum err err = file_list(CONTAINER_OF(files, struct raftlog_dir, files)->path, &names, why);
 
     /* Skip other files. sscanf sets `end` only if the suffix matches too. */
     for (size_t i = 0; i < names.count; i++) {
@@ -54,16 +54,16 @@ static enum err dir_list(struct log_files *files, struct buf *ret, struct why *w
 }
 
 /* Creates a file, and the directory if it is missing. Syncs the directory, so that the new name is durable. */
-static enum err create_file(struct log_files *files, const char *path, int *ret_fd, struct why *why)
+static enum err create_file(struct raftlog_files *files, const char *path, int *ret_fd, struct why *why)
 {
-    const char *dir = CONTAINER_OF(files, struct log_dir, files)->path;
+    const char *dir = CONTAINER_OF(files, struct raftlog_dir, files)->path;
     enum err err = file_make_dirs(dir, 0700, why);
     if (err == OK)
         err = file_open(path, O_RDWR | O_CREAT | O_TRUNC, 0600, ret_fd, why);
     return err == OK ? file_sync_dir(dir, why) : err;
 }
 
-static enum err dir_open(struct log_files *files, uint32_t number, bool creates, struct log_file **ret,
+static enum err dir_open(struct raftlog_files *files, uint32_t number, bool creates, struct raftlog_file **ret,
                          uint64_t *ret_bytes, struct why *why)
 {
     char *path = path_of(files, number);
@@ -85,21 +85,21 @@ static enum err dir_open(struct log_files *files, uint32_t number, bool creates,
     return err;
 }
 
-static void dir_close(struct log_file *file)
+static void dir_close(struct raftlog_file *file)
 {
     (void)close(file->fd);
     free(file);
 }
 
-static enum err dir_remove(struct log_files *files, uint32_t number, struct why *why)
+static enum err dir_remove(struct raftlog_files *files, uint32_t number, struct why *why)
 {
     char *path = path_of(files, number);
     enum err err = file_remove_tree(path, why);
     free(path);
-    return err == OK ? file_sync_dir(CONTAINER_OF(files, struct log_dir, files)->path, why) : err;
+    return err == OK ? file_sync_dir(CONTAINER_OF(files, struct raftlog_dir, files)->path, why) : err;
 }
 
-static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
+static enum err dir_read(struct raftlog_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     size_t got = 0;
     enum err err = file_pread(file->fd, ret_data, len, offset, &got, why);
@@ -108,7 +108,7 @@ static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint
     return err;
 }
 
-static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
+static enum err dir_write(struct raftlog_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     enum err err = OK;
     if (bytes.len > 0)
@@ -118,35 +118,35 @@ static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t of
     return err;
 }
 
-static enum err dir_extend(struct log_file *file, uint64_t bytes, struct why *why)
+static enum err dir_extend(struct raftlog_file *file, uint64_t bytes, struct why *why)
 {
     return file_extend(file->fd, bytes, why);
 }
 
 /* Whether SPARE_BYTES would stay free after `bytes` more are used. True if the free space is unknown. */
-static bool dir_has_space(struct log_files *files, uint64_t bytes)
+static bool dir_has_space(struct raftlog_files *files, uint64_t bytes)
 {
     struct file_disk disk;
-    enum err err = file_disk_of(CONTAINER_OF(files, struct log_dir, files)->path, &disk, NULL);
+    enum err err = file_disk_of(CONTAINER_OF(files, struct raftlog_dir, files)->path, &disk, NULL);
     if (err != OK || disk.total_bytes == 0)
         return true;
     return disk.free_bytes >= bytes + SPARE_BYTES;
 }
 
-static uint64_t dir_new_secret(struct log_files *files)
+static uint64_t dir_new_secret(struct raftlog_files *files)
 {
     (void)files;
     return random_u64();
 }
 
-static void dir_free(struct log_files *files)
+static void dir_free(struct raftlog_files *files)
 {
-    struct log_dir *dir = CONTAINER_OF(files, struct log_dir, files);
+    struct raftlog_dir *dir = CONTAINER_OF(files, struct raftlog_dir, files);
     free(dir->path);
     free(dir);
 }
 
-static const struct log_files_ops dir_ops = {
+static const struct raftlog_files_ops dir_ops = {
     .list = dir_list,
     .open = dir_open,
     .close = dir_close,
@@ -159,10 +159,10 @@ static const struct log_files_ops dir_ops = {
     .free = dir_free,
 };
 
-struct log_files *log_dir_new(const char *dir)
+struct raftlog_files *raftlog_dir_new(const char *dir)
 {
-    struct log_dir *ret = alloc_zero(sizeof(*ret));
-    ret->files = (struct log_files){
+    struct raftlog_dir *ret = alloc_zero(sizeof(*ret));
+    ret->files = (struct raftlog_files){
         .ops = &dir_ops, .first_bytes = FIRST_BYTES, .most_bytes = MOST_BYTES, .block_bytes = BLOCK_BYTES};
     ret->path = alloc_string(dir);
     return &ret->files;

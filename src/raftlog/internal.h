@@ -24,13 +24,14 @@ enum record_kind {
     RECORD_KINDS
 };
 
-enum { SEGMENT_HEAD_BYTES = 64, RECORD_HEAD_BYTES = 20, LOG_VERSION = 1 };
+enum { SEGMENT_HEAD_BYTES = 64, RECORD_HEAD_BYTES = 20, RAFTLOG_VERSION = 1 };
 
 /* Offsets in the header of a record. */
 enum { RECORD_KIND_AT = 8, RECORD_SLOT_AT = 10, RECORD_TAG_AT = 12, RECORD_CUTS_AT = 16 };
 
 struct record {
-    uint8_t kind, entry_kind;
+    enum record_kind kind;
+    uint8_t entry_kind;
     uint16_t slot;
     uint32_t crc;
     uint32_t size; /* in the file, with header and padding */
@@ -93,7 +94,7 @@ struct slot_log {
 };
 
 struct segment {
-    struct log_file *file; /* owned */
+    struct raftlog_file *file; /* owned */
     /* number is in the file's name. generation is the segment's position in the log; a reused file gets a new one. */
     uint32_t number, generation;
     uint64_t secret;  /* random; changes when the file is reused */
@@ -104,7 +105,7 @@ struct segment {
 };
 
 struct raftlog {
-    struct log_files *files; /* owned */
+    struct raftlog_files *files; /* owned */
     uint32_t slot_count;
     uint32_t owner; /* identifies the data directory in segment headers; not 0 */
     bool read_only;

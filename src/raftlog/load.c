@@ -208,10 +208,10 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
 
     uint32_t version = record_get_version(head);
-    if (err == OK && version > LOG_VERSION) /* fail, or the file would be deleted as damaged */
+    if (err == OK && version > RAFTLOG_VERSION) /* fail, or the file would be deleted as damaged */
         err = why_set(why, ERR_WRONG_FORMAT,
                       "the Raft log has format %u, this version knows %d: run the version that wrote it", version,
-                      LOG_VERSION);
+                      RAFTLOG_VERSION);
     if (err != OK) {
         if (segment.file != NULL)
             log->files->ops->close(segment.file);

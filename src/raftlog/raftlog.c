@@ -915,7 +915,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
 }
 
 /* Reads the record at offset into buf. A record of up to READ_BYTES needs one read, a longer one two. */
-static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t bytes_left, uint64_t offset,
+static enum err read_record(struct raftlog *log, struct raftlog_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
     size_t first = (size_t)MIN(bytes_left, READ_BYTES);
@@ -947,7 +947,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
 
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
     struct segment *segment = segment_of(log, place);
-    struct log_file *file = segment->file;
+    struct raftlog_file *file = segment->file;
     uint64_t offset = offset_of(place), left = segment->bytes - offset, secret = segment->secret;
     segment->readers++;
     mutex_unlock(&log->lock);
@@ -1010,7 +1010,7 @@ uint64_t raftlog_oldest(struct raftlog *log, uint32_t number, uint64_t entries_b
 }
 
 /* ---- open and close ------------------------------------------------------------------------- */
-enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t owner, bool creates, bool read_only,
+enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t owner, bool creates, bool read_only,
                       struct raftlog **ret, struct why *why)
 {
     struct raftlog *log = alloc_zero(sizeof(*log));

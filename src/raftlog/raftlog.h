@@ -34,7 +34,7 @@ struct raftlog_bounds {
  *         ERR_WRONG_FORMAT  a newer version has written a file
  *         ERR_WRONG_IDENTITY  a file has another owner
  *         ERR_DISK_FAILED, ERR_DISK_FULL, ERR_IO */
-MUST_USE enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t owner, bool creates,
+MUST_USE enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t owner, bool creates,
                                bool read_only, struct raftlog **ret, struct why *why);
 void raftlog_close(struct raftlog *log); /* NULL is allowed */
 /* A place is an address in the log's files. It combines a file's sequence number and an offset in one value, so a

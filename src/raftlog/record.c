@@ -242,7 +242,7 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, u
     for (unsigned copy = 0; copy < 2; copy++) {
         size_t at = buf->len;
         buf_append(buf, MAGIC, 8);
-        buf_put_le32(buf, LOG_VERSION);
+        buf_put_le32(buf, RAFTLOG_VERSION);
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
         buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
@@ -259,7 +259,7 @@ static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
     *ret_secret = reader_le64(&reader);
     uint32_t crc = reader_le32(&reader);
 
-    if (!bytes_is_equal(magic, bytes_of(MAGIC, 8)) || version != LOG_VERSION)
+    if (!bytes_is_equal(magic, bytes_of(MAGIC, 8)) || version != RAFTLOG_VERSION)
         return 0;
     return crc == crc32c(bytes_of(copy, COPY_CRC_AT)) ? generation : 0;
 }

@@ -162,16 +162,16 @@ static enum err check_usable(int fd, struct why *why)
     if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))
         return why_set(why, ERR_IO, "it is not a regular file");
 
-    struct snapshot_reader *reader = snapshot_reader_new();
-    struct snapshot_frame frame;
-    enum err err = snapshot_read(reader, fd, &frame, why);
+    struct backup_reader *reader = backup_reader_new();
+    struct backup_frame frame;
+    enum err err = backup_read(reader, fd, &frame, why);
     if (is_damage(err)) {
-        enum err skipped = snapshot_skip_damage(reader, fd, NULL);
-        bool has_later_slot = snapshot_reader_state(reader)->head.slot_count > 0;
+        enum err skipped = backup_skip_damage(reader, fd, NULL);
+        bool has_later_slot = backup_reader_state(reader)->head.slot_count > 0;
         if (skipped == OK && has_later_slot)
             err = OK;
     }
-    snapshot_reader_free(reader);
+    backup_reader_free(reader);
 
     if (err == OK && lseek(fd, 0, SEEK_SET) != 0)
         return why_set(why, ERR_IO, "cannot rewind it: %s", strerror(errno));

@@ -158,22 +158,22 @@ static struct msg *msg_of(struct store *store)
 
 /* Calls `take` with all rows of the slot, in the format of a backup. msg has applied the log up to `through`. */
 static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows_taker *take, void *arg,
-                          struct snapshot_counts *ret_counts, struct why *why)
+                          struct backup_counts *ret_counts, struct why *why)
 {
-    struct msg_snapshot *snapshot = NULL;
-    enum err err = msg_snapshot_open(msg, slot, 0, &snapshot, why);
-    assert_in_tests(err != OK || msg_snapshot_info(snapshot)->applied.index == through);
+    struct msg_backup *backup = NULL;
+    enum err err = msg_backup_open(msg, slot, 0, &backup, why);
+    assert_in_tests(err != OK || msg_backup_info(backup)->applied.index == through);
 
     for (bool is_last = false; err == OK && !is_last;) {
         struct bytes rows;
-        err = msg_snapshot_next(snapshot, &rows, &is_last, why);
+        err = msg_backup_next(backup, &rows, &is_last, why);
         if (err == OK)
             err = take(arg, rows, why);
     }
 
     if (err == OK)
-        *ret_counts = msg_snapshot_info(snapshot)->counts;
-    msg_snapshot_close(snapshot);
+        *ret_counts = msg_backup_info(backup)->counts;
+    msg_backup_close(backup);
     return err;
 }
 
@@ -256,7 +256,7 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
 /* Copies the replica's rows from `own` to the scratch store, applies the log there up to `through`, and calls `take`
  * with the resulting rows. */
 static enum err pass_applied(const struct replica *replica, struct msg *own, uint64_t through, struct store *scratch,
-                             rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
+                             rows_taker *take, void *arg, struct backup_counts *ret_counts, struct why *why)
 {
     struct msg *msg = msg_of(scratch);
 
@@ -271,7 +271,7 @@ static enum err pass_applied(const struct replica *replica, struct msg *own, uin
 }
 
 enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
-                      rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why)
+                      rows_taker *take, void *arg, struct backup_counts *ret_counts, struct why *why)
 {
     assert(through >= replica->applied.index);
     assert(through <= replica->last.index);

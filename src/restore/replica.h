@@ -24,7 +24,7 @@ static inline bool pos_is_newer(struct raft_pos a, struct raft_pos b)
     return a.term != b.term ? a.term > b.term : a.index > b.index;
 }
 
-/* A callback that receives the rows of a slot, in the pieces that msg_snapshot_next returns. */
+/* A callback that receives the rows of a slot, in the pieces that msg_backup_next returns. */
 typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 
 /* Fills *ret from a data directory. ret->source is NULL if the directory has no usable replica of the slot.
@@ -35,8 +35,8 @@ MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t s
                                  struct why *why);
 /* Calls `take` with the rows that the replica has once its log is applied up to `through`, and checks them against
  * their digest. scratch is needed only if `through` is above replica->applied.index. *ret_counts is what the
- * rows add up to. Errors: those of take, msg_apply and msg_snapshot_next. */
+ * rows add up to. Errors: those of take, msg_apply and msg_backup_next. */
 MUST_USE enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
-                               rows_taker *take, void *arg, struct snapshot_counts *ret_counts, struct why *why);
+                               rows_taker *take, void *arg, struct backup_counts *ret_counts, struct why *why);
 
 #endif

@@ -43,10 +43,10 @@ void warn_of_slot(struct restore *restore, const struct restore_source *source, 
 /* Checks that this build can read a source, and that the source is from the same cluster as the first one. The first
  * source sets the cluster of the plan. */
 static enum err take_cluster(struct restore *restore, const struct restore_source *source,
-                             const struct snapshot_head *head, struct why *why)
+                             const struct backup_head *head, struct why *why)
 {
     struct restore_plan *plan = &restore->plan;
-    enum err err = snapshot_check_level(head, restore->options.feature_level, why);
+    enum err err = backup_check_level(head, restore->options.feature_level, why);
     if (err != OK)
         return err;
 
@@ -70,16 +70,16 @@ static enum err take_cluster(struct restore *restore, const struct restore_sourc
 static enum err begin_file(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     struct file *file = &restore->files[restore->files_count++];
-    struct snapshot_frame frame;
+    struct backup_frame frame;
     file->source = source;
-    file->reader = snapshot_reader_new();
-    file->state = snapshot_reader_state(file->reader);
+    file->reader = backup_reader_new();
+    file->state = backup_reader_state(file->reader);
 
     /* If the beginning of the file is damaged, a later slot can still tell the cluster. */
-    enum err err = snapshot_read(file->reader, source->fd, &frame, why);
+    enum err err = backup_read(file->reader, source->fd, &frame, why);
     if (is_damage(err)) {
         file->damage = *why;
-        err = snapshot_skip_damage(file->reader, source->fd, why);
+        err = backup_skip_damage(file->reader, source->fd, why);
     }
 
     /* A file without any valid BEGIN frame cannot be used. */
@@ -116,7 +116,7 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
     const struct store_identity *identity = store_identity(source->store);
 
     /* Describe the directory in the form of a backup's head, so that take_cluster checks both kinds of sources. */
-    struct snapshot_head head = {.slot_count = identity->slot_count};
+    struct backup_head head = {.slot_count = identity->slot_count};
     struct members founders = {0};
     struct store_value value;
     struct bytes row;
@@ -251,7 +251,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     /* Take the newest one whose rows can be read and match their digest. */
     qsort(found, count, sizeof(*found), newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
-        struct snapshot_counts counts;
+        struct backup_counts counts;
         enum err err = replica_read(replica, replica->applied.index, NULL, ignore_rows, restore, &counts, &fault);
         if (err == ERR_INTERRUPTED)
             return why_set(why, err, "%s", fault.text);
@@ -326,7 +326,7 @@ void restore_free(struct restore *restore)
     if (restore == NULL)
         return;
     for (uint32_t i = 0; i < restore->files_count; i++)
-        snapshot_reader_free(restore->files[i].reader);
+        backup_reader_free(restore->files[i].reader);
     ranges_done(&restore->plan.missing);
     ranges_done(&restore->warned_slots);
     free(restore->replicas);

@@ -12,7 +12,7 @@
 #define RESTORE_RESTORE_H
 
 #include "base/ranges.h"
-#include "msg/snapshot.h"
+#include "msg/backup.h"
 #include "wire/identity.h"
 
 enum {
@@ -44,7 +44,7 @@ struct restore_sources {
  * afterwards, also after an error.
  * Errors: ERR_NOT_FOUND, ERR_IO  it is missing or unreadable; ERR_LOCKED  a node uses it; those of store_open
  *         ERR_BAD_PARAMETER      there are more than RESTORE_SOURCES_MAX
- *         those of snapshot_read, if the last full or differential backup of a folder is unusable */
+ *         those of backup_read, if the last full or differential backup of a folder is unusable */
 MUST_USE enum err restore_add_sources(struct restore_sources *sources, const char *path, struct why *why);
 void restore_sources_done(struct restore_sources *sources);
 void restore_close_source(struct restore_source *source);
@@ -80,7 +80,7 @@ struct restore_plan {
 
 /* Reads the beginning of each backup, and chooses and verifies a replica of each slot in the directories.
  * Errors: ERR_WRONG_IDENTITY  the sources are of different clusters; ERR_WRONG_FORMAT  they need a newer build;
- *         those of snapshot_read */
+ *         those of backup_read */
 MUST_USE enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why);
 const struct restore_plan *restore_plan(const struct restore *restore);
 void restore_free(struct restore *restore); /* NULL is allowed */
@@ -158,7 +158,7 @@ struct restore_stores {
 };
 /* Writes all slots to stores->result, durably, and verifies them. This is restore_into without the handling of
  * directories.
- * Errors: those of on_report, snapshot_read and msg_merge_*, but not for damage in a slot of a file
+ * Errors: those of on_report, backup_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent
  *         ERR_CONFLICT   the sources have a hold with the name options.hold, or no room for another
  *         ERR_NOT_FOUND  options.undo names a slot that does not exist, or brings no message back */

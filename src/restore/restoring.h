@@ -4,14 +4,14 @@
 #define RESTORE_RESTORING_H
 
 #include "restore/replica.h"
-#include "snapshot/snapshot.h"
+#include "backup/backup.h"
 
 /* A source that is a backup. Between two slots, its reader has just passed a BEGIN frame. That is the frame of the next
  * slot, or of a later one if the file is damaged. */
 struct file {
     const struct restore_source *source; /* borrowed */
-    struct snapshot_reader *reader;      /* owned */
-    const struct snapshot_state *state;  /* of the reader */
+    struct backup_reader *reader;        /* owned */
+    const struct backup_state *state;    /* of the reader */
     struct why damage;                   /* the last damage that was found in the file */
 };
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Passes the sources of one slot to a merge (msg/snapshot.h), the newest first, and deals with damage in files.
+/* Passes the sources of one slot to a merge (msg/backup.h), the newest first, and deals with damage in files.
  *
  * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of
  * their rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off,
@@ -34,7 +34,7 @@ struct slot_fill {
 
 static struct version version_of(const struct file *file)
 {
-    const struct snapshot_head *head = &file->state->head;
+    const struct backup_head *head = &file->state->head;
     return (struct version){{.term = head->term, .index = head->index}, head->known_ms};
 }
 
@@ -161,7 +161,7 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 {
     const struct replica *replica = slot->replica;
     struct raft_pos end = slot->replica_end;
-    struct snapshot_counts counts;
+    struct backup_counts counts;
     assert(replica->slot == slot->slot);
     assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
 
@@ -171,7 +171,7 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     if (!msg_merge_needs_source(slot->merge))
         return OK;
 
-    const struct snapshot_scope scope = {slot->slot, slot->restore->plan.slot_count, end.index, .since = 0};
+    const struct backup_scope scope = {slot->slot, slot->restore->plan.slot_count, end.index, .since = 0};
     msg_merge_begin_source(slot->merge, scope);
     enum err err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
     if (err == OK)
@@ -185,16 +185,16 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
  * download was interrupted. */
 struct slot_attempt {
     bool is_whole; /* with an END frame, which had `counts` */
-    struct snapshot_counts counts;
+    struct backup_counts counts;
     bool has_wrong_rows; /* the frames were intact, but their rows were not */
 };
 
 /* Passes the rows of a frame to the merge. Damage in them is no error: it is noted in `attempt` and file->damage. */
-static enum err take_rows(struct slot_fill *slot, struct file *file, const struct snapshot_frame *frame,
+static enum err take_rows(struct slot_fill *slot, struct file *file, const struct backup_frame *frame,
                           struct slot_attempt *attempt, struct why *why)
 {
     struct bytes rows;
-    enum err err = snapshot_rows(file->reader, frame, &rows, why);
+    enum err err = backup_rows(file->reader, frame, &rows, why);
     if (err == OK)
         err = add_to_merge(slot, rows, why);
     if (!is_damage(err))
@@ -209,15 +209,15 @@ static enum err take_rows(struct slot_fill *slot, struct file *file, const struc
 static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
                             struct why *why)
 {
-    struct snapshot_frame frame;
+    struct backup_frame frame;
     enum err err;
-    while ((err = snapshot_read(file->reader, file->source->fd, &frame, why)) == OK) {
-        if (frame.kind != SNAPSHOT_ROWS && frame.kind != SNAPSHOT_END)
+    while ((err = backup_read(file->reader, file->source->fd, &frame, why)) == OK) {
+        if (frame.kind != BACKUP_ROWS && frame.kind != BACKUP_END)
             return OK;
 
-        attempt->is_whole = frame.kind == SNAPSHOT_END;
+        attempt->is_whole = frame.kind == BACKUP_END;
         attempt->counts = frame.counts;
-        bool takes_rows = frame.kind == SNAPSHOT_ROWS && is_wanted && !attempt->has_wrong_rows;
+        bool takes_rows = frame.kind == BACKUP_ROWS && is_wanted && !attempt->has_wrong_rows;
         if (takes_rows)
             err = take_rows(slot, file, &frame, attempt, why);
         else
@@ -227,10 +227,10 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
     }
 
     /* Damage costs only this slot: continue at the next one. Bytes after the end of a complete file remain an error. */
-    if (!is_damage(err) || snapshot_is_complete(file->reader))
+    if (!is_damage(err) || backup_is_complete(file->reader))
         return err;
     file->damage = *why;
-    return snapshot_skip_damage(file->reader, file->source->fd, why);
+    return backup_skip_damage(file->reader, file->source->fd, why);
 }
 
 /* Tells the merge that the file's rows have ended, and lets it check them against the counts of the END frame if
@@ -274,16 +274,16 @@ static bool wants_rows(const struct slot_fill *slot, const struct file *file)
 static enum err read_attempt(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
                              struct why *why)
 {
-    const struct snapshot_head *head = &file->state->head;
-    enum err err = snapshot_check_level(head, slot->restore->options.feature_level, why);
+    const struct backup_head *head = &file->state->head;
+    enum err err = backup_check_level(head, slot->restore->options.feature_level, why);
     if (err != OK)
         return err;
 
     /* A file that the operator has named is checked completely. Only in the files of a folder are rows skipped. */
     if (is_wanted)
-        msg_merge_begin_source(slot->merge, snapshot_scope_of(head));
+        msg_merge_begin_source(slot->merge, backup_scope_of(head));
     else if (file->source->found_path != NULL)
-        snapshot_skip_rows(file->reader, file->source->fd);
+        backup_skip_rows(file->reader, file->source->fd);
     return read_frames(slot, file, is_wanted, attempt, why);
 }
 
@@ -457,7 +457,7 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
 
     /* The new log begins far above all sources, so that no message id is used twice. */
     const struct raft_pos next = {.term = slot.highest.term + 1, .index = slot.highest.index + RESTORE_INDEX_GAP};
-    if (err == OK && slot.highest.index > SNAPSHOT_INDEX_MAX)
+    if (err == OK && slot.highest.index > BACKUP_INDEX_MAX)
         err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
     if (err == OK)
         err = msg_merge_end(slot.merge, next, &result, why);

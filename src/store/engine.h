@@ -90,7 +90,7 @@ struct engine_ops {
     void (*stats)(struct engine *engine, bool visits_files, struct store_stats *ret);
 
     /* Returns the interface to the files of the Raft log. The caller owns the result. */
-    struct log_files *(*log_files)(struct engine *engine);
+    struct raftlog_files *(*log_files)(struct engine *engine);
 
     /* The promise file can be used whether or not the database is open. */
     bool (*has_promise)(struct engine *engine);

@@ -779,10 +779,10 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     }
 }
 
-static struct log_files *rocks_log_files(struct engine *engine)
+static struct raftlog_files *rocks_log_files(struct engine *engine)
 {
     char *path = store_path_in(rocks_of(engine)->dir, "log");
-    struct log_files *files = log_dir_new(path);
+    struct raftlog_files *files = raftlog_dir_new(path);
     free(path);
     return files;
 }

@@ -151,7 +151,7 @@ static inline uint64_t user_row_id(const struct row_user_channel *row)
 }
 
 /* What an ended job still knows about the channels of its slot, after its channel id or prefix was removed. An undo
- * needs that to tell which messages the job had asked for (msg/snapshot/undo_requests.c). */
+ * needs that to tell which messages the job had asked for (msg/backup/undo_requests.c). */
 enum job_channels {
     JOB_CHANNELS_UNKNOWN, /* nothing: there were too many, or a restore has ended the job */
     JOB_CHANNELS_LISTED,  /* of the channels that existed when it ended, it selected those in `channel_numbers` */

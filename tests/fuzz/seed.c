@@ -553,12 +553,10 @@ static const struct {
     const char *name;
     seed_maker *make;
 } makers[] = {
-    {"command", make_command},       {"packet", make_packet},   {"chunk", make_chunk},
-    {"hello", make_hello},           {"call", make_call},       {"frame", make_frame},
-    {"record", make_record},         {"cursor", make_cursor},   {"remote", make_remote},
-    {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
-    {"install", make_install},       {"fetch", make_fetch},     {"peer", make_peer},
-    {"snapshot", make_operations},
+    {"command", make_command}, {"packet", make_packet},         {"chunk", make_chunk},     {"hello", make_hello},
+    {"call", make_call},       {"frame", make_frame},           {"record", make_record},   {"cursor", make_cursor},
+    {"remote", make_remote},   {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
+    {"install", make_install}, {"fetch", make_fetch},           {"peer", make_peer},       {"backup", make_operations},
 };
 
 static void make_folder(const char *path)

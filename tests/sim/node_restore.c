@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Snapshots at any moment, and restores from them and from the disks of nodes. The result is built in memory and compared
+/* Backups at any moment, and restores from them and from the disks of nodes. The result is built in memory and compared
  * with the witness (I42). The simulated cluster is not changed. tests/unit/restore has a more exact model; here the disks
  * are those that real crashes, installs and changes of members leave. */
 #include <stdlib.h>
@@ -11,23 +11,23 @@
 #include "node_witness.h"
 #include "restore/replica.h"
 
-enum { SNAPSHOTS_MAX = 8, SOURCES_MAX = SNAPSHOTS_MAX + WORLD_NODES_MAX };
+enum { BACKUPS_MAX = 8, SOURCES_MAX = BACKUPS_MAX + WORLD_NODES_MAX };
 
-struct snapshots {
-    struct snapshot {
+struct backups {
+    struct backup {
         struct buf bytes; /* owned */
         bool is_differential;
         struct raft_pos slots[WORLD_SLOTS_MAX];
         uint64_t since[WORLD_SLOTS_MAX];
-    } items[SNAPSHOTS_MAX];
+    } items[BACKUPS_MAX];
     uint32_t count;
 };
 
-void snapshots_free(struct sim *sim)
+void backups_free(struct sim *sim)
 {
-    for (uint32_t i = 0; sim->snapshots != NULL && i < sim->snapshots->count; i++)
-        buf_done(&sim->snapshots->items[i].bytes);
-    free(sim->snapshots);
+    for (uint32_t i = 0; sim->backups != NULL && i < sim->backups->count; i++)
+        buf_done(&sim->backups->items[i].bytes);
+    free(sim->backups);
 }
 
 /* ---- sources ------------------------------------------------------------------------------------ */
@@ -67,7 +67,7 @@ static bool copy_open(const struct machine *machine, struct copy *ret)
 }
 
 /* Adds a slot from the rows of a machine. After a linearizable read, the last applied entry was committed in its own term. */
-static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *snapshot)
+static bool add_slot(struct machine *machine, slot_id slot, struct backup *backup)
 {
     struct world *world = machine->world;
     struct copy copy;
@@ -77,16 +77,16 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
     store_last_applied(copy.store, slot, &applied);
     const struct witness_entry *entry =
         applied.index == 0 ? NULL : witness_at(world->sim->witness, slot, applied.index);
-    struct snapshot_head head = {snapshot->is_differential,     "simulated", copy.cluster, world->slots, .slot = slot,
-                                 .since = snapshot->since[slot]};
+    struct backup_head head = {backup->is_differential,     "simulated", copy.cluster, world->slots, .slot = slot,
+                               .since = backup->since[slot]};
     struct msg *msg = memrestore_msg(copy.store);
     enum err err =
         entry != NULL && entry->is_applied && entry->committed_by == applied.term && applied.index >= head.since
-            ? memrestore_write_slot(msg, &head, false, &snapshot->bytes)
+            ? memrestore_write_slot(msg, &head, false, &backup->bytes)
             : ERR_UNREADY;
     if (err != OK && err != ERR_UNREADY)
-        world_fail(world, "I42: node %llu cannot write a snapshot of slot %u", LLU(machine->id), slot);
-    snapshot->slots[slot] = (struct raft_pos){.term = applied.term, .index = applied.index};
+        world_fail(world, "I42: node %llu cannot write a backup of slot %u", LLU(machine->id), slot);
+    backup->slots[slot] = (struct raft_pos){.term = applied.term, .index = applied.index};
     msg_free(msg);
     copy_close(&copy);
     return err == OK;
@@ -94,39 +94,39 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
 
 /* backup [N], differential [N]: takes each slot from node N, or from the next node that has it. A differential backup
  * continues the last full one, if there is one. */
-static enum step take_snapshot(struct world *world, const struct words *words, bool is_differential)
+static enum step take_backup(struct world *world, const struct words *words, bool is_differential)
 {
     uint64_t first = 1;
     if (words->words_count > 1 && (!word_to_number(words->word[1], &first) || world_machine(world, first) == NULL))
         return STEP_UNKNOWN;
-    if (world->sim->snapshots == NULL)
-        world->sim->snapshots = alloc_zero(sizeof(*world->sim->snapshots));
-    struct snapshots *snapshots = world->sim->snapshots;
-    struct snapshot snapshot = {.is_differential = is_differential};
-    for (uint32_t i = 0; is_differential && i < snapshots->count; i++)
-        for (slot_id slot = 0; !snapshots->items[i].is_differential && slot < world->slots; slot++)
-            snapshot.since[slot] = snapshots->items[i].slots[slot].index;
-    bool is_whole = snapshots->count < SNAPSHOTS_MAX;
+    if (world->sim->backups == NULL)
+        world->sim->backups = alloc_zero(sizeof(*world->sim->backups));
+    struct backups *backups = world->sim->backups;
+    struct backup backup = {.is_differential = is_differential};
+    for (uint32_t i = 0; is_differential && i < backups->count; i++)
+        for (slot_id slot = 0; !backups->items[i].is_differential && slot < world->slots; slot++)
+            backup.since[slot] = backups->items[i].slots[slot].index;
+    bool is_whole = backups->count < BACKUPS_MAX;
     for (slot_id slot = 0; is_whole && slot < world->slots; slot++) {
         is_whole = false;
         for (node_id i = 0; !is_whole && i < world->nodes; i++)
-            is_whole = add_slot(&world->machines[(first - 1 + i) % world->nodes + 1], slot, &snapshot);
+            is_whole = add_slot(&world->machines[(first - 1 + i) % world->nodes + 1], slot, &backup);
     }
     if (is_whole)
-        snapshots->items[snapshots->count++] = snapshot;
+        backups->items[backups->count++] = backup;
     else
-        buf_done(&snapshot.bytes);
+        buf_done(&backup.bytes);
     return is_whole ? STEP_OK : STEP_NOTHING;
 }
 
 enum step verb_backup(struct world *world, const struct words *words)
 {
-    return take_snapshot(world, words, false);
+    return take_backup(world, words, false);
 }
 
 enum step verb_differential(struct world *world, const struct words *words)
 {
-    return take_snapshot(world, words, true);
+    return take_backup(world, words, true);
 }
 
 /* ---- the result --------------------------------------------------------------------------------- */
@@ -158,11 +158,11 @@ static struct replica newest_replica(const struct restore_source *sources, uint3
 static struct bounds find_bounds(struct world *world, const struct restore_source *sources, uint32_t count,
                                  slot_id slot)
 {
-    const struct snapshots *snapshots = world->sim->snapshots;
+    const struct backups *backups = world->sim->backups;
     struct raft_pos newest = {0};
-    for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
-        if (pos_is_newer(snapshots->items[i].slots[slot], newest))
-            newest = snapshots->items[i].slots[slot];
+    for (uint32_t i = 0; backups != NULL && i < backups->count; i++)
+        if (pos_is_newer(backups->items[i].slots[slot], newest))
+            newest = backups->items[i].slots[slot];
     struct replica replica = newest_replica(sources, count, slot);
     struct bounds ret = {.decided = newest.index, .is_exact = true};
     if (pos_is_newer(replica.last, newest)) {
@@ -271,10 +271,10 @@ static void restore_and_check(struct world *world, const struct restore_source *
     memrestore_done(&restore);
 }
 
-/* restore [N,..]: from all snapshots so far, and from the disks of these nodes as they are now. */
+/* restore [N,..]: from all backups so far, and from the disks of these nodes as they are now. */
 enum step verb_restore(struct world *world, const struct words *words)
 {
-    const struct snapshots *snapshots = world->sim->snapshots;
+    const struct backups *backups = world->sim->backups;
     struct restore_source sources[SOURCES_MAX];
     struct copy copies[WORLD_NODES_MAX];
     uint64_t ids[WORLD_NODES_MAX];
@@ -289,8 +289,8 @@ enum step verb_restore(struct world *world, const struct words *words)
         if (copy_open(world_machine(world, ids[i]), &copies[copies_count]))
             sources[count++] =
                 (struct restore_source){.name = "a disk", .store = copies[copies_count++].store, .fd = -1};
-    for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
-        sources[count++] = memrestore_file("a snapshot", buf_bytes(&snapshots->items[i].bytes));
+    for (uint32_t i = 0; backups != NULL && i < backups->count; i++)
+        sources[count++] = memrestore_file("a backup", buf_bytes(&backups->items[i].bytes));
     if (count > 0)
         restore_and_check(world, sources, count);
     for (uint32_t i = 0; i < count; i++)

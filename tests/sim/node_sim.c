@@ -207,7 +207,7 @@ void sim_free(struct world *world)
     world_free(world);
     clients_free(sim->clients);
     readers_free(sim->readers);
-    snapshots_free(sim);
+    backups_free(sim);
     witness_free(sim->witness);
     free(sim);
 }

@@ -85,7 +85,7 @@ struct sim {
     struct witness *witness;                       /* owned */
     struct readers *readers;                       /* owned */
     struct clients *clients;                       /* owned */
-    struct snapshots *snapshots;                   /* owned; of node_restore.c. NULL: none */
+    struct backups *backups;                       /* owned; of node_restore.c. NULL: none */
     uint64_t revision;                             /* of the newest table so far, and values from it: */
     uint32_t level_in_force, replicas;
     uint64_t commands, elections;
@@ -146,7 +146,7 @@ enum step verb_keep_disk(struct world *world, const struct words *words);
 enum step verb_cut_log(struct world *world, const struct words *words);
 enum step verb_roll_back(struct world *world, const struct words *words);
 /* ---- node_restore.c --------------------------------------------------------------------------- */
-void snapshots_free(struct sim *sim);
+void backups_free(struct sim *sim);
 enum step verb_backup(struct world *world, const struct words *words);
 enum step verb_differential(struct world *world, const struct words *words);
 enum step verb_restore(struct world *world, const struct words *words);

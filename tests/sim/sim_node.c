@@ -504,7 +504,7 @@ static void draw_replicas(struct rng *rng, struct buf *line, void *state)
     } while (one_in(rng, 2));
 }
 
-/* A snapshot, or a restore from all snapshots and the disks of some nodes. Neither changes the cluster. */
+/* A backup, or a restore from all backups and the disks of some nodes. Neither changes the cluster. */
 static void draw_restore(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *d = state;

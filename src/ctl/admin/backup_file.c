@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/snapshot.h). */
+/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/backup.h). */
 #include "ctl/admin/backup_file.h"
 
 #include "ctl/common/show.h"
-#include "msg/snapshot.h"
+#include "msg/backup.h"
 #include "sys/file.h"
 #include "wire/level.h"
 
@@ -14,14 +14,14 @@
 
 enum { MANIFEST_MAX_BYTES = 1 << 20 };
 
-const char *backup_kind(const struct snapshot_head *head)
+const char *backup_kind(const struct backup_head *head)
 {
     return head->is_differential ? "differential" : "full";
 }
 
-json_t *manifest_new(const struct snapshot_state *state, json_t *indexes)
+json_t *manifest_new(const struct backup_state *state, json_t *indexes)
 {
-    const struct snapshot_head *head = &state->head;
+    const struct backup_head *head = &state->head;
     struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
     identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
     return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_name", jtree_text(head->cluster_id)},
@@ -77,20 +77,20 @@ uint64_t manifest_index(const json_t *manifest, uint32_t slot)
 /* ---- reading a backup ------------------------------------------------------------------------------ */
 
 /* Checks the content of a frame. *catalog checks the rows of the current slot, and is replaced when a slot begins. */
-static enum err check_frame(struct snapshot_reader *reader, const struct snapshot_frame *frame,
+static enum err check_frame(struct backup_reader *reader, const struct backup_frame *frame,
                             struct msg_catalog **catalog, struct why *why)
 {
-    const struct snapshot_head *head = &snapshot_reader_state(reader)->head;
+    const struct backup_head *head = &backup_reader_state(reader)->head;
     struct bytes rows;
-    if (frame->kind == SNAPSHOT_END)
+    if (frame->kind == BACKUP_END)
         return msg_catalog_end(*catalog, frame->counts, why);
-    if (frame->kind == SNAPSHOT_BEGIN) {
+    if (frame->kind == BACKUP_BEGIN) {
         msg_catalog_free(*catalog);
-        *catalog = msg_catalog_new(snapshot_scope_of(head));
-        return snapshot_check_level(head, wire_feature_level(), why);
+        *catalog = msg_catalog_new(backup_scope_of(head));
+        return backup_check_level(head, wire_feature_level(), why);
     }
 
-    enum err err = snapshot_rows(reader, frame, &rows, why);
+    enum err err = backup_rows(reader, frame, &rows, why);
     return err == OK ? msg_catalog_add(*catalog, rows, why) : err;
 }
 
@@ -101,22 +101,22 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
 
-    struct snapshot_reader *reader = snapshot_reader_new();
-    const struct snapshot_state *state = snapshot_reader_state(reader);
+    struct backup_reader *reader = backup_reader_new();
+    const struct backup_state *state = backup_reader_state(reader);
     struct msg_catalog *catalog = NULL;
-    struct snapshot_frame frame;
+    struct backup_frame frame;
     struct why why = {0};
     json_t *indexes = json_array();
     enum err err = OK;
 
     while (err == OK) {
-        err = snapshot_read(reader, fd, &frame, &why);
-        if (err != OK || frame.kind == SNAPSHOT_NO_FRAME)
+        err = backup_read(reader, fd, &frame, &why);
+        if (err != OK || frame.kind == BACKUP_NO_FRAME)
             break;
 
         if (checks_rows)
             err = check_frame(reader, &frame, &catalog, &why);
-        if (frame.kind == SNAPSHOT_END)
+        if (frame.kind == BACKUP_END)
             json_array_append_new(indexes, jtree_u64(state->head.index));
     }
     if (err == OK)
@@ -124,7 +124,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
 
     json_decref(indexes);
     msg_catalog_free(catalog);
-    snapshot_reader_free(reader);
+    backup_reader_free(reader);
     close(fd);
     return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
 }

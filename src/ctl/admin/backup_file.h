@@ -7,13 +7,13 @@
 #define CTL_ADMIN_BACKUP_FILE_H
 
 #include "ctl/common/command.h"
-#include "snapshot/snapshot.h"
+#include "backup/backup.h"
 
-const char *backup_kind(const struct snapshot_head *head); /* "full" or "differential" */
+const char *backup_kind(const struct backup_head *head); /* "full" or "differential" */
 
 /* Builds a manifest, which the caller owns. `state` is that of a reader that has accepted a whole backup. `indexes`
  * is a JSON array with the log index of each slot, and is borrowed. */
-json_t *manifest_new(const struct snapshot_state *state, json_t *indexes);
+json_t *manifest_new(const struct backup_state *state, json_t *indexes);
 bool manifest_is_full(const json_t *manifest);
 int manifest_show(const struct ctl *ctl, const json_t *manifest);
 int manifest_write(const json_t *manifest, const char *path); /* path may be "-" */

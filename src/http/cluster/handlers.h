@@ -30,7 +30,7 @@ request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
 request_handler backup_confirm_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;
-/* snapshot.c */
-request_handler snapshot_run;
+/* backup.c */
+request_handler backup_run;
 
 #endif

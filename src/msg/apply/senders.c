@@ -7,7 +7,7 @@
  *
  * - A job finds the channels of a user through these rows, and its certificate also covers what was deleted there
  *   before. So a row stays until all nodes have purged those deletes.
- * - An undo takes an old row as proof that a later job was for someone else (snapshot/undo_requests.c). So a row stays
+ * - An undo takes an old row as proof that a later job was for someone else (backup/undo_requests.c). So a row stays
  *   until those deletes have left the delete log.
  *
  * Nothing says whose messages a delete has removed. So the first command that names a row only marks it as idle, with

@@ -3,10 +3,10 @@
  * run on the caller's thread. Thread: any. */
 #include <string.h>
 
-#include "msg/snapshot.h"
+#include "msg/backup.h"
 #include "node/calls/state.h"
 #include "node/health/fail.h"
-#include "snapshot/snapshot.h"
+#include "backup/backup.h"
 
 /* Returns why the replica here may not be read, or NULL. */
 static const char *unready_reason(const struct group *group)
@@ -142,35 +142,35 @@ enum err node_try_ask(struct node *node, const struct msg_query *query, struct a
     return err;
 }
 
-enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
+enum err node_open_backup(struct node *node, struct backup_head *head, struct msg_backup **ret, struct why *why)
 {
-    struct msg_snapshot *snapshot = NULL;
-    enum err err = msg_snapshot_open(node->msg, head->slot, head->since, &snapshot, why);
+    struct msg_backup *backup = NULL;
+    enum err err = msg_backup_open(node->msg, head->slot, head->since, &backup, why);
     err = check_read(node, head->slot, err, why);
     if (err != OK) {
-        msg_snapshot_close(snapshot);
+        msg_backup_close(backup);
         return err;
     }
 
     memcpy(head->cluster_id, store_identity(node->store)->cluster_id, sizeof(head->cluster_id));
     head->slot_count = node->groups_count;
-    head->index = msg_snapshot_info(snapshot)->applied.index;
-    head->term = msg_snapshot_info(snapshot)->applied.term;
+    head->index = msg_backup_info(backup)->applied.index;
+    head->term = msg_backup_info(backup)->applied.term;
 
     mutex_lock(&node->view_lock);
     head->cluster = node->published_cluster;
     head->feature_level = node->published_level;
     mutex_unlock(&node->view_lock);
 
-    *ret = snapshot;
+    *ret = backup;
     return OK;
 }
 
 /* The rows of the backup come from a RocksDB snapshot. So after a successful read, it does not matter what has
  * happened to the replica since the backup was opened. */
-enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot, struct bytes *ret_rows,
-                            bool *ret_is_last, struct why *why)
+enum err node_read_backup(struct node *node, uint32_t slot, struct msg_backup *backup, struct bytes *ret_rows,
+                          bool *ret_is_last, struct why *why)
 {
-    enum err err = msg_snapshot_next(snapshot, ret_rows, ret_is_last, why);
+    enum err err = msg_backup_next(backup, ret_rows, ret_is_last, why);
     return err == OK ? OK : check_read(node, slot, err, why);
 }

@@ -683,7 +683,7 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
         tail_evict(&group->tail, target.index);
     } else {
         tail_done(&group->tail);
-        group->tail = (struct log_tail){0};
+        group->tail = (struct group_log_tail){0};
     }
 
     group->base = status.base;

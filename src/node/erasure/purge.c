@@ -398,7 +398,7 @@ static void shorten_logs(struct node *node, struct pass *pass)
     pass->blocked_by = NULL;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = &node->purge->slots[i];
-        const char *blocked_by = raft_log_shorten(&node->groups[i], slot->log_to, is_patient);
+        const char *blocked_by = group_log_shorten(&node->groups[i], slot->log_to, is_patient);
         if (blocked_by != NULL && (is_patient || slot->parts[pass->kind] != NULL))
             pass->blocked_by = blocked_by;
     }

@@ -233,7 +233,7 @@ static bool is_idle(const struct group *group)
     /* In these states, entries that were not applied yet have been dropped. */
     bool is_stopped = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
-                       !raft_log_is_compacting(group);
+                       !group_log_is_compacting(group);
     bool is_applying = !is_stopped && group->applying != group->applied;
     bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
     return is_log_idle && !is_applying && !has_install;
@@ -276,7 +276,7 @@ static void remove_replica(struct group *group)
 
     set_removal(group, REMOVAL_NONE);
     struct store_batch *batch = disk_batch(node);
-    raft_log_remove_applied(group, batch);
+    group_log_remove_applied(group, batch);
 
     /* The empty log begins at the leader's commit position, so that the node grants no vote that it would have
      * refused. */

@@ -64,7 +64,7 @@ struct group {
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */
-    struct log_tail tail;
+    struct group_log_tail tail;
     raft_index *config_rows; /* owned: indexes of the configurations on disk, ascending */
     uint32_t config_rows_count, config_rows_capacity;
     struct blob **payloads; /* owned: payloads given to the core, kept until its next update is processed */

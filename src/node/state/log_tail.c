@@ -8,7 +8,7 @@
 
 enum { TAIL_FIRST_CAPACITY = 16 };
 
-static struct tail_entry *tail_at(const struct log_tail *tail, raft_index index)
+static struct tail_entry *tail_at(const struct group_log_tail *tail, raft_index index)
 {
     assert(tail->capacity > 0 && (tail->capacity & (tail->capacity - 1)) == 0);
     return &tail->ring[index & (tail->capacity - 1)];
@@ -19,15 +19,15 @@ uint64_t tail_entry_bytes(const struct tail_entry *entry)
     return sizeof(*entry) + (entry->payload == NULL ? 0 : sizeof(struct blob) + entry->payload->len);
 }
 
-void tail_done(struct log_tail *tail)
+void tail_done(struct group_log_tail *tail)
 {
     tail_truncate(tail, tail->first);
     assert(tail->bytes == 0);
     free(tail->ring);
-    *tail = (struct log_tail){0};
+    *tail = (struct group_log_tail){0};
 }
 
-static void tail_grow(struct log_tail *tail)
+static void tail_grow(struct group_log_tail *tail)
 {
     uint32_t capacity = tail->capacity == 0 ? TAIL_FIRST_CAPACITY : tail->capacity * 2;
     struct tail_entry *ring = alloc_array(capacity, sizeof(*ring));
@@ -41,7 +41,7 @@ static void tail_grow(struct log_tail *tail)
     tail->capacity = capacity;
 }
 
-void tail_append(struct log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload)
+void tail_append(struct group_log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload)
 {
     /* An empty tail can begin at any index. */
     if (tail->first == tail->next)
@@ -57,13 +57,13 @@ void tail_append(struct log_tail *tail, raft_index index, raft_term term, uint8_
     tail->next++;
 }
 
-const struct tail_entry *tail_find(const struct log_tail *tail, raft_index index)
+const struct tail_entry *tail_find(const struct group_log_tail *tail, raft_index index)
 {
     return index >= tail->first && index < tail->next ? tail_at(tail, index) : NULL;
 }
 
 /* Releases an entry. The caller adjusts `first` or `next`. */
-static void tail_drop(struct log_tail *tail, raft_index index)
+static void tail_drop(struct group_log_tail *tail, raft_index index)
 {
     struct tail_entry *entry = tail_at(tail, index);
     assert(tail->bytes >= tail_entry_bytes(entry));
@@ -72,13 +72,13 @@ static void tail_drop(struct log_tail *tail, raft_index index)
     *entry = (struct tail_entry){0};
 }
 
-void tail_truncate(struct log_tail *tail, raft_index from)
+void tail_truncate(struct group_log_tail *tail, raft_index from)
 {
     while (tail->next > tail->first && tail->next > from)
         tail_drop(tail, --tail->next);
 }
 
-void tail_evict(struct log_tail *tail, raft_index through)
+void tail_evict(struct group_log_tail *tail, raft_index through)
 {
     while (tail->first < tail->next && tail->first <= through)
         tail_drop(tail, tail->first++);

@@ -15,20 +15,20 @@ struct tail_entry {
 };
 
 /* Entries [first, next), without a gap. */
-struct log_tail {
+struct group_log_tail {
     struct tail_entry *ring; /* owned */
     uint32_t capacity;       /* a power of two, or 0 */
     raft_index first, next;
     uint64_t bytes; /* the sum of tail_entry_bytes */
 };
 
-void tail_done(struct log_tail *tail);
+void tail_done(struct group_log_tail *tail);
 /* Takes its own reference to payload. index must be tail->next, unless the tail is empty. */
-void tail_append(struct log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
+void tail_append(struct group_log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
 /* Returns NULL if the entry is not in the tail. */
-const struct tail_entry *tail_find(const struct log_tail *tail, raft_index index);
-void tail_truncate(struct log_tail *tail, raft_index from); /* removes entries >= from */
-void tail_evict(struct log_tail *tail, raft_index through); /* removes entries <= through */
-uint64_t tail_entry_bytes(const struct tail_entry *entry);  /* the memory that the entry and its payload take */
+const struct tail_entry *tail_find(const struct group_log_tail *tail, raft_index index);
+void tail_truncate(struct group_log_tail *tail, raft_index from); /* removes entries >= from */
+void tail_evict(struct group_log_tail *tail, raft_index through); /* removes entries <= through */
+uint64_t tail_entry_bytes(const struct tail_entry *entry);        /* the memory that the entry and its payload take */
 
 #endif

@@ -42,22 +42,22 @@ enum { SAMPLING_MS = 100 };
 static void add_sample(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
 {
     if (upkeep->samples == NULL)
-        upkeep->samples = alloc_array(NODE_LOG_SAMPLES_MAX, sizeof(struct log_sample));
+        upkeep->samples = alloc_array(NODE_LOG_SAMPLES_MAX, sizeof(struct group_log_sample));
     if (upkeep->samples_count == NODE_LOG_SAMPLES_MAX) { /* full: keep every second sample, including the oldest */
         for (uint32_t i = 0; i < NODE_LOG_SAMPLES_MAX / 2; i++)
             upkeep->samples[i] = upkeep->samples[i * 2];
         upkeep->samples_count = NODE_LOG_SAMPLES_MAX / 2;
     }
 
-    upkeep->samples[upkeep->samples_count++] = (struct log_sample){index, time_ms, upkeep->log_bytes};
+    upkeep->samples[upkeep->samples_count++] = (struct group_log_sample){index, time_ms, upkeep->log_bytes};
 }
 
-void raft_log_appended(struct group *group, uint64_t bytes)
+void group_log_appended(struct group *group, uint64_t bytes)
 {
     upkeep_of(group)->log_bytes += bytes + sizeof(struct raftlog_entry);
 }
 
-void raft_log_reset(struct group *group)
+void group_log_reset(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     upkeep->samples_count = 0;
@@ -65,7 +65,7 @@ void raft_log_reset(struct group *group)
     upkeep->log_bytes = upkeep->commit = upkeep->damaged = 0;
 }
 
-uint64_t raft_log_bytes(const struct group *group)
+uint64_t group_log_bytes(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
     return upkeep->samples_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->samples[0].bytes;
@@ -121,7 +121,7 @@ static void sample_applied(struct group *group, uint64_t time_ms)
     if (upkeep->samples_count == 0)
         estimate_samples(group);
 
-    const struct log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
+    const struct group_log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
     uint64_t step_bytes = group->node->options.log_max_bytes / SAMPLES_PER_MAX_BYTES + 1;
     bool has_grown = upkeep->log_bytes - newest->bytes >= step_bytes;
     bool has_aged = time_ms - newest->time_ms >= SAMPLE_MINUTES * 60000ull;
@@ -152,7 +152,7 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
             by_age = upkeep->samples[i].index;
 
     /* The oldest sample after which the log fits into log_max_bytes. */
-    uint64_t kept = raft_log_bytes(group);
+    uint64_t kept = group_log_bytes(group);
     uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
     for (uint32_t i = 0; i < upkeep->samples_count && kept > max_bytes; i++) {
         by_bytes = upkeep->samples[i].index;
@@ -189,7 +189,7 @@ static raft_index limit_target(const struct group *group, raft_index to, const c
 static void end_long_catchups(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
-    if (max_bytes != 0 && raft_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
+    if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
         sender_unpin(group, "the log has grown to twice log_max_bytes");
 }
 
@@ -220,7 +220,7 @@ static void remove_configs(struct group *group, raft_index to)
  * are fewer than `least` such entries. */
 static bool compact_through(struct group *group, raft_index to, raft_index least)
 {
-    assert(!raft_log_is_compacting(group) && !is_replaced(group));
+    assert(!group_log_is_compacting(group) && !is_replaced(group));
     assert(to <= group->applied);
 
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
@@ -238,9 +238,9 @@ static bool compact_through(struct group *group, raft_index to, raft_index least
     return true;
 }
 
-void raft_log_remove_applied(struct group *group, struct store_batch *batch)
+void group_log_remove_applied(struct group *group, struct store_batch *batch)
 {
-    assert(!raft_log_is_compacting(group));
+    assert(!group_log_is_compacting(group));
     raft_index to = group->applied;
     if (to <= group->base.index)
         return;
@@ -272,7 +272,7 @@ static raft_index find_old(struct group *group)
 
 /* The commit index is stored so that, after a restart, a replica applies the log up to that index again, even if it
  * cannot reach the others. */
-void raft_log_save_commit(struct group *group)
+void group_log_save_commit(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) { /* the removal stores a later index */
@@ -287,24 +287,24 @@ void raft_log_save_commit(struct group *group)
 static uint64_t least_entries(const struct group *group, bool is_urgent)
 {
     const struct node_options *options = &group->node->options;
-    bool is_large = options->log_max_bytes != 0 && raft_log_bytes(group) > options->log_max_bytes;
+    bool is_large = options->log_max_bytes != 0 && group_log_bytes(group) > options->log_max_bytes;
     if (is_urgent || is_large)
         return 1;
     return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
 }
 
-void raft_log_second(struct group *group, uint64_t time_ms)
+void group_log_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    raft_log_save_commit(group);
+    group_log_save_commit(group);
 
     /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
     raft_index must_go = find_old(group);
-    if (raft_log_has_damaged(group))
+    if (group_log_has_damaged(group))
         must_go = MAX(must_go, upkeep->damaged);
 
     bool is_empty = group->last.index == group->base.index;
-    if (is_empty || raft_log_is_compacting(group) || is_replaced(group))
+    if (is_empty || group_log_is_compacting(group) || is_replaced(group))
         return;
 
     /* The first samples need reads from the disk. Leave them to a later turn if this one is long already. */
@@ -326,12 +326,12 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? why : NULL);
 }
 
-bool raft_log_has_damaged(const struct group *group)
+bool group_log_has_damaged(const struct group *group)
 {
     return upkeep_of(group)->damaged > group->base.index;
 }
 
-void raft_log_damaged(struct group *group, raft_index index)
+void group_log_damaged(struct group *group, raft_index index)
 {
     assert(index <= group->applied);
     if (index <= upkeep_of(group)->damaged)
@@ -344,7 +344,7 @@ void raft_log_damaged(struct group *group, raft_index index)
                 index);
 }
 
-bool raft_log_is_compacting(const struct group *group)
+bool group_log_is_compacting(const struct group *group)
 {
     return upkeep_of(group)->compacting != 0;
 }
@@ -363,7 +363,7 @@ static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
 
 /* Returns the size of the entries between two samples that a compaction through `to` removes. The sizes of single
  * entries are not known, so it takes them as equal. */
-static uint64_t removed_bytes(struct log_sample first, struct log_sample next, raft_index to)
+static uint64_t removed_bytes(struct group_log_sample first, struct group_log_sample next, raft_index to)
 {
     uint64_t bytes = next.bytes - first.bytes;
     if (to >= next.index)
@@ -377,23 +377,23 @@ static uint64_t removed_bytes(struct log_sample first, struct log_sample next, r
 static void reduce_size(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    struct log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
+    struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
     /* Until the first sample, the size has only the entries that were appended since the start. */
     if (upkeep->samples_count == 0) {
-        struct log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
+        struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
         return;
     }
 
     /* The size is counted from the first sample, so move that to the new base. */
     drop_samples(upkeep, to);
-    struct log_sample *first = &upkeep->samples[0];
+    struct group_log_sample *first = &upkeep->samples[0];
     first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
     first->index = to;
 }
 
-void raft_log_compacted(struct group *group, raft_index to)
+void group_log_compacted(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     assert(upkeep->compacting == to);
@@ -413,19 +413,19 @@ void raft_log_compacted(struct group *group, raft_index to)
     group_touch(group);
 
     /* A COMPACT call may have waited for this compaction. */
-    raft_log_continue(group);
+    group_log_continue(group);
 }
 
 /* ---- for a purge ----------------------------------------------------------------------------- */
 
-const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_members)
+const char *group_log_shorten(struct group *group, raft_index to, bool waits_for_members)
 {
     const char *why;
     if (to <= group->base.index)
         return NULL;
     if (is_replaced(group))
         return "installing";
-    if (raft_log_is_compacting(group))
+    if (group_log_is_compacting(group))
         return "raft_log";
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
@@ -452,10 +452,10 @@ static void compact_replica(struct group *group, struct node_call *call)
 
     list_append(&upkeep_of(group)->compacts, &call->priv.link);
     disk_renew_log(group->node); /* even if no entry is left to remove */
-    raft_log_continue(group);
+    group_log_continue(group);
 }
 
-void raft_log_compact(struct group *group, struct node_call *call)
+void group_log_compact(struct group *group, struct node_call *call)
 {
     if (call->priv.is_part) {
         compact_replica(group, call);
@@ -491,7 +491,7 @@ static void answer(struct group *group, struct node_call *call, const char *why)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-void raft_log_continue(struct group *group)
+void group_log_continue(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);

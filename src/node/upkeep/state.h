@@ -10,7 +10,7 @@
 
 /* The time and the size that the Raft log had at one index. To keep the log within its limits of age and size,
  * log_retention.c compacts it up to such a sample. */
-struct log_sample {
+struct group_log_sample {
     raft_index index;
     uint64_t time_ms;
     uint64_t bytes; /* size of all entries up to index, counted from an arbitrary earlier point */
@@ -31,7 +31,7 @@ struct removed_front {
 
 struct slot_upkeep {
     /* log_retention.c */
-    struct log_sample *samples; /* owned, by ascending index; NULL until the first sample */
+    struct group_log_sample *samples; /* owned, by ascending index; NULL until the first sample */
     uint32_t samples_count;
     uint64_t log_bytes;    /* size of all entries, counted from the same point as the samples */
     raft_index compacting; /* the entries through this index are being removed; 0: none */
@@ -92,7 +92,7 @@ void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be
 void sender_sweep_second(struct node *node);
 
 /* Periodic work for one slot. Each function is called at most once per second for a slot. */
-void raft_log_second(struct group *group, uint64_t now_ms);
+void group_log_second(struct group *group, uint64_t now_ms);
 void current_second(struct group *group, uint64_t time_ms); /* current.c; time_ms: the cluster time */
 void dedup_generation_second(struct group *group, uint64_t now_ms);
 void delete_log_second(struct group *group);

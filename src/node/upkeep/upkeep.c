@@ -71,13 +71,13 @@ void upkeep_second(struct node *node)
     /* The logs of all slots share their files, so log_retention.c needs their total size. */
     upkeep->entries_bytes = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
-        upkeep->entries_bytes += raft_log_bytes(&node->groups[i]);
+        upkeep->entries_bytes += group_log_bytes(&node->groups[i]);
 
     /* With many slots, each second handles only the next NODE_COMPACT_GROUPS of them. */
     for (uint32_t i = 0; i < count && !node->is_failed; i++) {
         struct group *group = &node->groups[upkeep->next];
         upkeep->next = (upkeep->next + 1) % node->groups_count;
-        raft_log_second(group, now_ms);
+        group_log_second(group, now_ms);
         dedup_generation_second(group, now_ms);
         delete_log_second(group);
         current_second(group, now_ms);

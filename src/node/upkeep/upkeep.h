@@ -41,28 +41,28 @@ void flush_tick(struct node *node); /* starts a flush in the background if one i
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
 /* Carries out an operator's NODE_CALL_COMPACT: every member removes applied entries from its log. */
-void raft_log_compact(struct group *group, struct node_call *call);
-void raft_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
+void group_log_compact(struct group *group, struct node_call *call);
+void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Called when the batch that removes the entries through `to` has been written. */
-void raft_log_compacted(struct group *group, raft_index to);
+void group_log_compacted(struct group *group, raft_index to);
 /* Resumes waiting NODE_CALL_COMPACT calls. Call it when more entries have become durable, or an install has begun. */
-void raft_log_continue(struct group *group);
+void group_log_continue(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
-void raft_log_save_commit(struct group *group);
+void group_log_save_commit(struct group *group);
 /* Forgets the ages and sizes of the entries. Call it when the log was replaced. */
-void raft_log_reset(struct group *group);
-/* Adds to batch the removal of all applied entries. Call raft_log_reset after it. */
-void raft_log_remove_applied(struct group *group, struct store_batch *batch);
+void group_log_reset(struct group *group);
+/* Adds to batch the removal of all applied entries. Call group_log_reset after it. */
+void group_log_remove_applied(struct group *group, struct store_batch *batch);
 /* Starts to remove the entries through `to`, which must be applied. With waits_for_members, first waits until the
  * members that are up have received them. Returns NULL once the entries are removed. Otherwise returns a static
  * string that names the obstacle, and must be called again later. */
-const char *raft_log_shorten(struct group *group, raft_index to, bool waits_for_members);
+const char *group_log_shorten(struct group *group, raft_index to, bool waits_for_members);
 /* Reports that the applied entry at `index` cannot be read. The log will be compacted through that entry, so that
  * peers that need it get an install. */
-void raft_log_damaged(struct group *group, raft_index index);
-bool raft_log_has_damaged(const struct group *group);   /* whether such an entry is still in the log */
-bool raft_log_is_compacting(const struct group *group); /* whether a removal of entries waits for the disk */
-uint64_t raft_log_bytes(const struct group *group);     /* the estimated size of the entries in the log */
+void group_log_damaged(struct group *group, raft_index index);
+bool group_log_has_damaged(const struct group *group);   /* whether such an entry is still in the log */
+bool group_log_is_compacting(const struct group *group); /* whether a removal of entries waits for the disk */
+uint64_t group_log_bytes(const struct group *group);     /* the estimated size of the entries in the log */
 
 /* ---- the delete log -------------------------------------------------------------------------- */
 /* Carries out an operator's NODE_CALL_COLLECT: the leader proposes to remove the old records now. */

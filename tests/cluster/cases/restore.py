@@ -71,7 +71,7 @@ def check_channels(node, at_end):
 
 
 def lose_all(cluster):
-    """The last node cannot know what the others have deleted, so it sends no snapshot."""
+    """The last node cannot know what the others have deleted, so it sends no backup."""
     last = cluster.holders(0)[0]
     for node in cluster.others(last):
         node.kill()
@@ -106,7 +106,7 @@ def run(context):
     served(node, "DELETE", path_of("planted") + "/messages/1")
     time.sleep(context.seconds / 2)
     channels = context.channels() + [(2, "planted")]
-    expect(node.get("/v1/admin/backup")[0] == 409, "a node without all slots sends a snapshot")
+    expect(node.get("/v1/admin/backup")[0] == 409, "a node without all slots sends a backup")
     backup = back_up_with_kill(context, cluster)
 
     time.sleep(context.seconds / 2)

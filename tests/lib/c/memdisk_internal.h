@@ -111,7 +111,7 @@ void memlog_reorder(struct memdisk *disk);
 void memlog_wipe(struct memdisk *disk);
 void memlog_copy(struct memdisk *to, const struct memdisk *from);
 uint64_t memlog_secret(uint32_t n); /* the n-th secret of a log, from 1: runs can be repeated */
-struct log_files *memlog_files(struct memdisk *disk);
+struct raftlog_files *memlog_files(struct memdisk *disk);
 /* As each write to the disk, these may have to fail. Needs the lock. */
 enum err memdisk_begin_write(struct memdisk *disk, bool sync, struct why *why);
 

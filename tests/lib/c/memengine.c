@@ -751,7 +751,7 @@ static bool memory_has_database(struct engine *engine)
     return disk_of(engine)->has_database;
 }
 
-static struct log_files *memory_log_files(struct engine *engine)
+static struct raftlog_files *memory_log_files(struct engine *engine)
 {
     return memlog_files(disk_of(engine));
 }

@@ -7,16 +7,16 @@
 enum { FIRST_BYTES = 4096, BLOCK_BYTES = 128 };
 
 struct memory_files {
-    struct log_files files;
+    struct raftlog_files files;
     struct memdisk *disk; /* borrowed */
 };
 
-struct log_file {
+struct raftlog_file {
     struct memdisk *disk; /* borrowed */
     struct memlog *log;
 };
 
-static struct memdisk *disk_of(struct log_files *files)
+static struct memdisk *disk_of(struct raftlog_files *files)
 {
     return CONTAINER_OF(files, struct memory_files, files)->disk;
 }
@@ -117,7 +117,7 @@ uint64_t memdisk_log_end(struct memdisk *disk)
 }
 
 /* ---- files --------------------------------------------------------------------------------------- */
-static enum err memory_list(struct log_files *files, struct buf *ret, struct why *why)
+static enum err memory_list(struct raftlog_files *files, struct buf *ret, struct why *why)
 {
     (void)why;
     struct memdisk *disk = disk_of(files);
@@ -128,7 +128,7 @@ static enum err memory_list(struct log_files *files, struct buf *ret, struct why
     return OK;
 }
 
-static enum err memory_open(struct log_files *files, uint32_t number, bool creates, struct log_file **ret,
+static enum err memory_open(struct raftlog_files *files, uint32_t number, bool creates, struct raftlog_file **ret,
                             uint64_t *ret_bytes, struct why *why)
 {
     (void)why;
@@ -138,18 +138,18 @@ static enum err memory_open(struct log_files *files, uint32_t number, bool creat
     assert((log == NULL) == creates);
     log = creates ? add(disk, number) : log;
     *ret = alloc(sizeof(**ret));
-    **ret = (struct log_file){disk, log};
+    **ret = (struct raftlog_file){disk, log};
     *ret_bytes = log->now.len;
     mutex_unlock(&disk->lock);
     return OK;
 }
 
-static void memory_close(struct log_file *file)
+static void memory_close(struct raftlog_file *file)
 {
     free(file);
 }
 
-static enum err memory_remove(struct log_files *files, uint32_t number, struct why *why)
+static enum err memory_remove(struct raftlog_files *files, uint32_t number, struct why *why)
 {
     (void)why;
     struct memdisk *disk = disk_of(files);
@@ -164,7 +164,7 @@ static enum err memory_remove(struct log_files *files, uint32_t number, struct w
     return OK;
 }
 
-static enum err memory_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
+static enum err memory_read(struct raftlog_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     struct memdisk *disk = file->disk;
     mutex_lock(&disk->lock);
@@ -194,7 +194,7 @@ static void copy_in(struct memlog *log, struct bytes bytes, size_t offset)
     log->end = offset + bytes.len;
 }
 
-static enum err memory_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
+static enum err memory_write(struct raftlog_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     struct memdisk *disk = file->disk;
     mutex_lock(&disk->lock);
@@ -211,7 +211,7 @@ static enum err memory_write(struct log_file *file, struct bytes bytes, uint64_t
     return err;
 }
 
-static enum err memory_extend(struct log_file *file, uint64_t bytes, struct why *why)
+static enum err memory_extend(struct raftlog_file *file, uint64_t bytes, struct why *why)
 {
     mutex_lock(&file->disk->lock);
     size_t more = (size_t)bytes - file->log->now.len;
@@ -229,13 +229,13 @@ uint64_t memlog_secret(uint32_t n)
     return n * UINT64_C(0x9e3779b97f4a7c15);
 }
 
-static bool memory_has_space(struct log_files *files, uint64_t bytes)
+static bool memory_has_space(struct raftlog_files *files, uint64_t bytes)
 {
     (void)files, (void)bytes;
     return true; /* it shares its space with no other files */
 }
 
-static uint64_t memory_new_secret(struct log_files *files)
+static uint64_t memory_new_secret(struct raftlog_files *files)
 {
     struct memdisk *disk = disk_of(files);
     mutex_lock(&disk->lock);
@@ -244,12 +244,12 @@ static uint64_t memory_new_secret(struct log_files *files)
     return memlog_secret(n);
 }
 
-static void memory_free(struct log_files *files)
+static void memory_free(struct raftlog_files *files)
 {
     free(CONTAINER_OF(files, struct memory_files, files));
 }
 
-static const struct log_files_ops memory_ops = {
+static const struct raftlog_files_ops memory_ops = {
     .list = memory_list,
     .open = memory_open,
     .close = memory_close,
@@ -262,10 +262,10 @@ static const struct log_files_ops memory_ops = {
     .free = memory_free,
 };
 
-struct log_files *memlog_files(struct memdisk *disk)
+struct raftlog_files *memlog_files(struct memdisk *disk)
 {
     struct memory_files *files = alloc_zero(sizeof(*files));
-    files->files = (struct log_files){
+    files->files = (struct raftlog_files){
         .ops = &memory_ops, .first_bytes = FIRST_BYTES, .most_bytes = MEMLOG_MOST_BYTES, .block_bytes = BLOCK_BYTES};
     files->disk = disk;
     return &files->files;

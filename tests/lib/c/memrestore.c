@@ -28,27 +28,27 @@ struct msg *memrestore_msg(struct store *store)
         &(struct msg_options){store, store_identity(store)->slot_count, .memory_bytes = 1 << 20, .recent_changes = 64});
 }
 
-enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out)
+enum err memrestore_write_slot(struct msg *msg, struct backup_head *head, bool is_broken, struct buf *out)
 {
-    struct msg_snapshot *rows = NULL;
-    enum err err = msg_snapshot_open(msg, head->slot, head->since, &rows, NULL);
+    struct msg_backup *rows = NULL;
+    enum err err = msg_backup_open(msg, head->slot, head->since, &rows, NULL);
     if (err != OK)
         return err;
-    struct snapshot_writer *writer = snapshot_writer_new();
-    const struct msg_snapshot_info *info = msg_snapshot_info(rows);
+    struct backup_writer *writer = backup_writer_new();
+    const struct msg_backup_info *info = msg_backup_info(rows);
     head->index = info->applied.index;
     head->term = info->applied.term;
-    snapshot_write_begin(writer, head, out);
+    backup_write_begin(writer, head, out);
     for (bool is_last = false; err == OK && !is_last;) {
         struct bytes some;
-        err = msg_snapshot_next(rows, &some, &is_last, NULL);
+        err = msg_backup_next(rows, &some, &is_last, NULL);
         if (err == OK)
-            snapshot_write_rows(writer, some, out);
+            backup_write_rows(writer, some, out);
     }
     if (err == OK && !is_broken)
-        snapshot_write_end(writer, info->counts, out);
-    snapshot_writer_free(writer);
-    msg_snapshot_close(rows);
+        backup_write_end(writer, info->counts, out);
+    backup_writer_free(writer);
+    msg_backup_close(rows);
     return err;
 }
 

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Snapshots and restores in memory, for unit tests, the simulator and a fuzzer. Thread: one. */
+/* Backups and restores in memory, for unit tests, the simulator and a fuzzer. Thread: one. */
 #ifndef TESTS_LIB_MEMRESTORE_H
 #define TESTS_LIB_MEMRESTORE_H
 
 #include "memdisk.h"
 #include "restore/restore.h"
-#include "snapshot/snapshot.h"
+#include "backup/backup.h"
 
 /* Opens a store on the disk, and creates it if the disk is empty. Aborts after an error. */
 struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count);
 struct msg *memrestore_msg(struct store *store);
-/* Appends the slot head->slot to a snapshot, and sets the position in head. is_broken: without its END frame. */
-MUST_USE enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out);
+/* Appends the slot head->slot to a backup, and sets the position in head. is_broken: without its END frame. */
+MUST_USE enum err memrestore_write_slot(struct msg *msg, struct backup_head *head, bool is_broken, struct buf *out);
 /* A source with a copy of these bytes. Call restore_close_source afterwards. */
 struct restore_source memrestore_file(const char *name, struct bytes bytes);
 

@@ -270,7 +270,7 @@ def test_rotation(_daemon):
         equal([one["id"] for one in it.ask("new", "GET", "/v1/jobs", expect=200).json["jobs"]], [job])
 
 
-def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
+def test_a_backup_ends_when_its_token_may_not_read(_daemon):
     with Guarded("--cluster-slot-count", "1") as it, socket.socket() as link:
         for _ in range(24):  # more than the buffers of the connection
             it.ask(
@@ -294,7 +294,7 @@ def test_a_snapshot_ends_when_its_token_may_not_read(_daemon):
         with open(it.file, "w", encoding="utf-8") as file:
             file.writelines(lines)
         it.daemon.reload("reloaded the tokens count=3")
-        check(not link.makefile("rb").read().endswith(b"\r\n0\r\n\r\n"), "the snapshot is complete")
+        check(not link.makefile("rb").read().endswith(b"\r\n0\r\n\r\n"), "the backup is complete")
 
 
 SECRET = "Zm9yLW5vYm9keS1lbHNl"  # valid as text and as base64

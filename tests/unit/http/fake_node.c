@@ -1465,8 +1465,8 @@ void fake_node_read_elsewhere(struct node *node, node_id id)
     mutex_unlock(&node->lock);
 }
 
-/* This node has no store. tests/system/api and the cluster test `restore` take snapshots. */
-enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
+/* This node has no store. tests/system/api and the cluster test `restore` take backups. */
+enum err node_open_backup(struct node *node, struct backup_head *head, struct msg_backup **ret, struct why *why)
 {
     (void)node;
     (void)head;
@@ -1474,12 +1474,12 @@ enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struc
     return why_set(why, ERR_UNREADY, "no store");
 }
 
-enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot, struct bytes *ret_rows,
-                            bool *ret_is_last, struct why *why)
+enum err node_read_backup(struct node *node, uint32_t slot, struct msg_backup *backup, struct bytes *ret_rows,
+                          bool *ret_is_last, struct why *why)
 {
     (void)slot;
-    (void)snapshot;
+    (void)backup;
     (void)ret_rows;
     (void)ret_is_last;
-    return node_open_snapshot(node, NULL, NULL, why);
+    return node_open_backup(node, NULL, NULL, why);
 }

@@ -118,7 +118,7 @@ START_TEST(every_route_checks_roles)
 }
 END_TEST
 
-START_TEST(a_snapshot_needs_admin_and_read)
+START_TEST(a_backup_needs_admin_and_read)
 {
     static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
     start(rows, ARRAY_LEN(rows));
@@ -464,7 +464,7 @@ END_TEST
 
 Suite *suite_access(void)
 {
-    return UNIT_SUITE("access", 20, every_route_checks_roles, a_snapshot_needs_admin_and_read, jobs_have_their_roles,
+    return UNIT_SUITE("access", 20, every_route_checks_roles, a_backup_needs_admin_and_read, jobs_have_their_roles,
                       missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
                       operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
                       denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,

@@ -4,7 +4,7 @@
 
 Suite *suite_tail(void);
 
-static void add(struct log_tail *tail, raft_index index, raft_term term, const char *text)
+static void add(struct group_log_tail *tail, raft_index index, raft_term term, const char *text)
 {
     struct blob *blob = text == NULL ? NULL : blob_copy(bytes_of_string(text));
     tail_append(tail, index, term, text == NULL ? RAFT_ENTRY_EMPTY : RAFT_ENTRY_DATA, blob);
@@ -13,7 +13,7 @@ static void add(struct log_tail *tail, raft_index index, raft_term term, const c
 
 START_TEST(the_tail_finds_the_entries_it_holds)
 {
-    struct log_tail tail = {0};
+    struct group_log_tail tail = {0};
     for (raft_index i = 5; i < 105; i++)
         add(&tail, i, i / 10, i % 3 == 0 ? NULL : "payload");
     ck_assert_ptr_null(tail_find(&tail, 4));
@@ -31,7 +31,7 @@ END_TEST
 
 START_TEST(the_tail_drops_truncated_and_old_entries)
 {
-    struct log_tail tail = {0};
+    struct group_log_tail tail = {0};
     for (raft_index i = 1; i <= 40; i++)
         add(&tail, i, 1, "x");
     uint64_t one = tail_entry_bytes(tail_find(&tail, 1));

@@ -27,7 +27,7 @@ struct fixture {
 /* The files are small, so that each test needs several. */
 static enum err try_open(struct fixture *f)
 {
-    struct log_files *files = log_dir_new(f->dir);
+    struct raftlog_files *files = raftlog_dir_new(f->dir);
     files->first_bytes = FIRST_BYTES;
     files->most_bytes = 16 * FIRST_BYTES;
     files->block_bytes = 128; /* zones of 2048 bytes */
@@ -618,11 +618,11 @@ START_TEST(a_renewed_log_has_no_removed_entries)
 }
 END_TEST
 
-static const struct log_files_ops *real_ops;
+static const struct raftlog_files_ops *real_ops;
 static uint32_t reads;
 static size_t read_bytes, readable_bytes;
 
-static enum err counted_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
+static enum err counted_read(struct raftlog_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     reads++;
     read_bytes += len;
@@ -641,7 +641,7 @@ START_TEST(a_renewal_reads_each_file_once)
             write_all(&f, false);
         }
         real_ops = f.log->files->ops;
-        struct log_files_ops ops = *real_ops;
+        struct raftlog_files_ops ops = *real_ops;
         ops.read = counted_read;
         f.log->files->ops = &ops;
         uint32_t files = f.log->segments_count;
@@ -679,7 +679,7 @@ START_TEST(a_renewal_reads_about_what_it_moves)
         }
 
         real_ops = f.log->files->ops;
-        struct log_files_ops ops = *real_ops;
+        struct raftlog_files_ops ops = *real_ops;
         ops.read = counted_read;
         f.log->files->ops = &ops;
         readable_bytes = SIZE_MAX;
@@ -713,7 +713,7 @@ START_TEST(a_renewal_of_many_files_has_steps)
     }
     raftlog_get_files(f.log, &oldest, &before);
     real_ops = f.log->files->ops;
-    struct log_files_ops ops = *real_ops;
+    struct raftlog_files_ops ops = *real_ops;
     ops.read = counted_read;
     f.log->files->ops = &ops;
     readable_bytes = SIZE_MAX;
@@ -845,7 +845,7 @@ START_TEST(a_file_of_a_newer_version_is_refused)
     raftlog_close(f.log);
     f.log = NULL;
     buf_append(&head, "LETHELOG", 8);
-    buf_put_le32(&head, LOG_VERSION + 1);
+    buf_put_le32(&head, RAFTLOG_VERSION + 1);
     buf_put_le32(&head, 2);
     buf_put_le64(&head, 7);
     buf_put_le32(&head, crc32c(buf_bytes(&head)));

@@ -197,21 +197,21 @@ void source_done(struct source *source)
     memdisk_free(source->disk);
 }
 
-void past_add_slot(struct past *past, struct source *snapshot, bool is_broken)
+void past_add_slot(struct past *past, struct source *backup, bool is_broken)
 {
-    uint32_t slot = snapshot->slots_done;
-    struct holding *holding = &snapshot->slots[slot];
-    struct snapshot_head head = {
-        snapshot->kind == DIFFERENTIAL, "test", past->cluster, SLOTS, slot, .since = holding->since,
+    uint32_t slot = backup->slots_done;
+    struct holding *holding = &backup->slots[slot];
+    struct backup_head head = {
+        backup->kind == DIFFERENTIAL, "test", past->cluster, SLOTS, slot, .since = holding->since,
         .known_ms = past->time_ms};
-    holding->start = snapshot->bytes.len;
-    ck_assert_int_eq(memrestore_write_slot(past->now.msg, &head, is_broken, &snapshot->bytes), OK);
-    holding->end = snapshot->bytes.len;
+    holding->start = backup->bytes.len;
+    ck_assert_int_eq(memrestore_write_slot(past->now.msg, &head, is_broken, &backup->bytes), OK);
+    holding->end = backup->bytes.len;
     holding->last = past->logs[slot].last;
     if (!holding->is_whole)
         holding->first = holding->last;
     holding->is_whole = true;
-    snapshot->slots_done += !is_broken;
+    backup->slots_done += !is_broken;
 }
 
 struct source past_begin_backup(const struct source *full)

@@ -83,13 +83,13 @@ struct holding {
 struct source {
     enum { FULL, DIFFERENTIAL, DIRECTORY } kind;
     struct holding slots[SLOTS];
-    uint32_t slots_done;  /* of a snapshot */
-    struct buf bytes;     /* owned; of a snapshot */
+    uint32_t slots_done;  /* of a backup */
+    struct buf bytes;     /* owned; of a backup */
     struct memdisk *disk; /* owned; of a directory */
 };
 void source_done(struct source *source);
-/* Adds the next slot to a snapshot, as it is now. is_broken: the slot must be added again. */
-void past_add_slot(struct past *past, struct source *snapshot, bool is_broken);
+/* Adds the next slot to a backup, as it is now. is_broken: the slot must be added again. */
+void past_add_slot(struct past *past, struct source *backup, bool is_broken);
 /* Returns a backup without slots: a differential one since `full`, or a full one if that is NULL. */
 struct source past_begin_backup(const struct source *full);
 struct source past_backup(struct past *past, const struct source *full); /* likewise, with all slots */

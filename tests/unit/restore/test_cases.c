@@ -168,15 +168,15 @@ START_TEST(a_missing_frame_is_found)
     begin();
     send_large(4);
     struct source whole = past_backup(past, NULL);
-    struct snapshot_reader *reader = snapshot_reader_new();
-    struct snapshot_frame frame;
-    snapshot_feed(reader, buf_bytes(&whole.bytes));
-    for (int number = 0; snapshot_next(reader, &frame, NULL) == OK && frame.kind != SNAPSHOT_NO_FRAME; number++)
+    struct backup_reader *reader = backup_reader_new();
+    struct backup_frame frame;
+    backup_feed(reader, buf_bytes(&whole.bytes));
+    for (int number = 0; backup_next(reader, &frame, NULL) == OK && frame.kind != BACKUP_NO_FRAME; number++)
         if (number != 2) /* the second message */
             buf_append_bytes(&sources[0].bytes, frame.encoded);
-    ck_assert_uint_eq(snapshot_reader_state(reader)->messages, 4);
+    ck_assert_uint_eq(backup_reader_state(reader)->messages, 4);
     ck_assert(restore(1) == OK && has_warning("wrong checksum") && restore_has_losses(&result.report));
-    snapshot_reader_free(reader);
+    backup_reader_free(reader);
     source_done(&whole);
     end();
 }

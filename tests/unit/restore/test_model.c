@@ -333,7 +333,7 @@ static struct source new_source(struct run *run)
     return past_begin_backup(full);
 }
 
-/* Begins a source, or adds a slot to a snapshot. */
+/* Begins a source, or adds a slot to a backup. */
 static void draw_source(struct run *run, uint32_t c)
 {
     struct source *source = run->sources;

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: the state of an undo in one slot. undo_ids.c finds the deletes that are taken
+/* Private header of src/msg/backup: the state of an undo in one slot. undo_ids.c finds the deletes that are taken
  * back. undo_requests.c finds the other requests that have asked for the same messages. undo.c brings the messages
- * back. Thread: as msg/snapshot.h. */
-#ifndef MSG_SNAPSHOT_UNDOING_H
-#define MSG_SNAPSHOT_UNDOING_H
+ * back. Thread: as msg/backup.h. */
+#ifndef MSG_BACKUP_UNDOING_H
+#define MSG_BACKUP_UNDOING_H
 
 #include "msg/apply/jobs.h"
-#include "msg/snapshot/merging.h"
+#include "msg/backup/merging.h"
 
 /* A claim: a range of seqs that one delete record covers. */
 struct claim {

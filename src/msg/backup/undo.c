@@ -15,7 +15,7 @@
  */
 #include <stdlib.h>
 
-#include "msg/snapshot/undoing.h"
+#include "msg/backup/undoing.h"
 #include "store/forgotten.h"
 
 struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
@@ -122,7 +122,7 @@ static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *c
  * (store/forgotten.h). Nor may it if the name was used and forgotten again: the records of that channel have no
  * name, so what they have asked for is unknown. */
 static enum err check_seal(struct msg_merge *merge, const struct undone_channel *channel,
-                           const struct snapshot_row *message, bool *ret, struct why *why)
+                           const struct backup_row *message, bool *ret, struct why *why)
 {
     struct pseudonym space;
     struct forgotten name;
@@ -147,7 +147,7 @@ static enum err take_successor(struct msg_merge *merge, struct undone_channel *c
 }
 
 /* Sets *ret to the restored channel that can take a message back, or to NULL if there is none. */
-static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
+static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                             struct listed_channel **ret, struct why *why)
 {
     struct listed_channel *target = catalog_find(merge->decider, message->is.channel);
@@ -226,7 +226,7 @@ static void keep_deleted(struct undo *undo, struct undone_channel *channel, stru
 
 /* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row. */
 static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
-                          const struct snapshot_row *message)
+                          const struct backup_row *message)
 {
     uint64_t seq = message->is.number;
     struct range *seqs = &channel->returned_seqs;
@@ -247,7 +247,7 @@ static void note_returned(struct undone_channel *channel, struct sender *sender,
 
 /* Decides about a message that the undone record at removed_index has removed. If the message returns, sets *ret to
  * its channel. Otherwise counts it with the reason why it stays deleted. */
-static enum err judge(struct msg_merge *merge, struct undone_channel *channel, const struct snapshot_row *message,
+static enum err judge(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                       uint64_t removed_index, struct listed_channel **ret, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -292,7 +292,7 @@ static enum err judge(struct msg_merge *merge, struct undone_channel *channel, c
     return err;
 }
 
-enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message, struct listed_channel **ret,
+enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, struct listed_channel **ret,
                     struct why *why)
 {
     assert(merge->source != merge->decider);
@@ -325,7 +325,7 @@ enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message,
     return judge(merge, channel, message, remover->log_index, ret, why);
 }
 
-enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, bool is_whole, struct why *why)
+enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, bool is_whole, struct why *why)
 {
     struct undo *undo = merge->undo;
     if (undo->has_read_later) {

@@ -11,7 +11,7 @@
  * with the messages. */
 #include <stdlib.h>
 
-#include "msg/snapshot/merging.h"
+#include "msg/backup/merging.h"
 #include "store/jobs.h"
 #include "store/ttl.h"
 
@@ -61,7 +61,7 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 /* ---- writing rows ---------------------------------------------------------------------------------- */
 
 /* Writes a message, and its rows in the ttl index and in the index of edited messages. */
-static void put_message(struct msg_merge *merge, const struct snapshot_row *row)
+static void put_message(struct msg_merge *merge, const struct backup_row *row)
 {
     const struct store_row *is = &row->is;
     store_batch_put_raw(merge->batch, STORE_MESSAGES, row->raw.key, row->raw.value);
@@ -74,7 +74,7 @@ static void put_message(struct msg_merge *merge, const struct snapshot_row *row)
 }
 
 /* Writes a row other than a message or a channel. A dedup row is dropped if its generation has expired. */
-static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
+static void put_row(struct msg_merge *merge, const struct backup_row *row)
 {
     const struct store_row *is = &row->is;
     struct hash128 hash = row_hash(is);
@@ -107,7 +107,7 @@ static void put_row(struct msg_merge *merge, const struct snapshot_row *row)
 /* ---- messages -------------------------------------------------------------------------------------- */
 
 /* Writes a message that exists according to the deciding source. */
-static void supply_message(struct msg_merge *merge, struct listed_channel *channel, const struct snapshot_row *row)
+static void supply_message(struct msg_merge *merge, struct listed_channel *channel, const struct backup_row *row)
 {
     uint64_t seq = row->is.number;
     assert(listed_has_message(channel, seq));                                 /* it is not deleted */
@@ -121,7 +121,7 @@ static void supply_message(struct msg_merge *merge, struct listed_channel *chann
 }
 
 /* Writes a message of the current source if the slot still lacks it in this version, or if an undo brings it back. */
-static enum err take_message(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_message(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint64_t seq = row->is.number;
     struct listed_channel *channel = catalog_find(merge->decider, row->is.channel);
@@ -175,7 +175,7 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
 
 /* Copies a slot value (enum store_slot_key) to the new slot. The values about the old cluster's nodes are dropped.
  * msg_merge_end writes STATE, SEQ_BASE and FLOOR. */
-static enum err take_value(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     uint64_t key = row->is.number;
@@ -211,7 +211,7 @@ static enum err take_value(struct msg_merge *merge, const struct snapshot_row *r
 }
 
 /* Copies a row of the decider's catalog. Channel rows are written at the end, by channels.c. */
-static enum err take_decided(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_decided(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
     if (row->is.family == STORE_SLOTS)
@@ -226,7 +226,7 @@ static enum err take_decided(struct msg_merge *merge, const struct snapshot_row 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
 /* Copies a dedup row of an older source, if the decider has left it out: it is old, and its message is unchanged. */
-static enum err take_dedup_row(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *is = &row->is;
     const struct listed_channel *channel = catalog_find(merge->decider, is->channel);
@@ -256,7 +256,7 @@ static bool is_same_channel(struct msg_merge *merge, struct channel name)
 }
 
 /* Copies a delete record of an older source, if the decider has left it out and the floor has not passed it. */
-static enum err take_record(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *is = &row->is;
     if (is->number > merge->complete_after || floor_removes(merge->state.floor, &is->record))
@@ -274,11 +274,11 @@ static enum err take_record(struct msg_merge *merge, const struct snapshot_row *
 }
 
 /* Copies a job of an older source, if the decider has left it out and it has not expired. */
-static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row, struct why *why)
+static enum err take_job(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->is.delete_job;
     const struct floor floor = merge->state.floor;
-    if (!snapshot_leaves_out_jobs(merge->decider->scope.since, floor) || snapshot_has_job(merge->complete_after, job))
+    if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     if (!job->blocks && job->changed_index <= floor.requested) /* it has expired since */
         return OK;
@@ -300,7 +300,7 @@ static enum err take_job(struct msg_merge *merge, const struct snapshot_row *row
 /* ---- sources --------------------------------------------------------------------------------------- */
 
 /* Handles one row of the current source. A row_visitor. */
-static enum err take_row(void *arg, const struct snapshot_row *row, struct why *why)
+static enum err take_row(void *arg, const struct backup_row *row, struct why *why)
 {
     struct msg_merge *merge = arg;
     enum err err = OK;
@@ -320,7 +320,7 @@ static enum err take_row(void *arg, const struct snapshot_row *row, struct why *
     return err == OK ? merge_write_if_full(merge, why) : err;
 }
 
-void msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope)
+void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope)
 {
     assert(merge->source == NULL);
     assert(scope.slot == merge->options.slot);
@@ -346,7 +346,7 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
  * rows but the messages. */
 static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
-    const struct snapshot_scope *scope = &merge->source->scope;
+    const struct backup_scope *scope = &merge->source->scope;
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
@@ -360,10 +360,10 @@ static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalo
     msg_catalog_free(merge->source);
 }
 
-enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why)
+enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why)
 {
     assert(merge->source != NULL);
-    const struct snapshot_scope scope = merge->source->scope;
+    const struct backup_scope scope = merge->source->scope;
     enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
     bool is_whole = counts != NULL && err == OK;
     bool broke_off_in_messages = counts == NULL && merge->source->is_complete;

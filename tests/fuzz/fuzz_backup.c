@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The input is first read as a snapshot. Then each five bytes of it change or remove a row of a valid full or
+/* The input is first read as a backup. Then each five bytes of it change or remove a row of a valid full or
  * differential backup. All checksums are correct. If the END frames are those of the unchanged rows, a restore must accept
  * what the check of `backup verify` accepts. Otherwise they fit the changed rows, and it may refuse them. Its result must
  * accept commands. */
@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "memrestore.h"
-#include "msg/snapshot/rows.h"
+#include "msg/backup/rows.h"
 #include "store/record.h"
 #include "wire/chunk.h"
 #include "wire/command.h"
@@ -92,44 +92,43 @@ static void add_changed(struct bytes rows, bool is_differential, struct bytes ch
     buf_done(&value);
 }
 
-static struct snapshot_counts counts_of(struct bytes rows)
+static struct backup_counts counts_of(struct bytes rows)
 {
-    struct snapshot_counts counts = {0};
+    struct backup_counts counts = {0};
     struct reader reader = reader_of(rows);
     for (struct chunk_row row; chunk_row_next(&reader, &row);)
-        snapshot_row_count(&row, &counts);
+        backup_row_count(&row, &counts);
     return counts;
 }
 
 /* head: that of the full backup, or zero to make one. Clears *is_verified if the rows do not pass their check. */
-static struct restore_source changed_snapshot(struct msg *msg, struct snapshot_head *head, struct bytes changes,
-                                              bool forges_end, bool *is_verified)
+static struct restore_source changed_backup(struct msg *msg, struct backup_head *head, struct bytes changes,
+                                            bool forges_end, bool *is_verified)
 {
-    struct snapshot_writer *writer = snapshot_writer_new();
-    struct msg_snapshot *snapshot;
+    struct backup_writer *writer = backup_writer_new();
+    struct msg_backup *backup;
     struct chunk_out chunk = {0};
     struct buf file = BUF_INIT;
     struct bytes rows;
     bool is_last;
     uint64_t since = head->index;
-    if (msg_snapshot_open(msg, 0, since, &snapshot, NULL) != OK ||
-        msg_snapshot_next(snapshot, &rows, &is_last, NULL) != OK || !is_last)
+    if (msg_backup_open(msg, 0, since, &backup, NULL) != OK || msg_backup_next(backup, &rows, &is_last, NULL) != OK ||
+        !is_last)
         abort();
-    struct raft_pos pos = msg_snapshot_info(snapshot)->applied;
-    *head =
-        (struct snapshot_head){since != 0, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term, .since = since};
+    struct raft_pos pos = msg_backup_info(backup)->applied;
+    *head = (struct backup_head){since != 0, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term, .since = since};
     add_changed(rows, head->is_differential, changes, &chunk);
-    struct snapshot_counts counts = counts_of(forges_end ? buf_bytes(&chunk.rows) : rows);
-    snapshot_write_begin(writer, head, &file);
-    snapshot_write_rows(writer, buf_bytes(&chunk.rows), &file);
-    snapshot_write_end(writer, counts, &file);
-    struct msg_catalog *catalog = msg_catalog_new(snapshot_scope_of(head));
+    struct backup_counts counts = counts_of(forges_end ? buf_bytes(&chunk.rows) : rows);
+    backup_write_begin(writer, head, &file);
+    backup_write_rows(writer, buf_bytes(&chunk.rows), &file);
+    backup_write_end(writer, counts, &file);
+    struct msg_catalog *catalog = msg_catalog_new(backup_scope_of(head));
     if (msg_catalog_add(catalog, buf_bytes(&chunk.rows), NULL) != OK || msg_catalog_end(catalog, counts, NULL) != OK)
         *is_verified = false;
     msg_catalog_free(catalog);
-    struct restore_source ret = memrestore_file("snapshot", buf_bytes(&file));
-    msg_snapshot_close(snapshot);
-    snapshot_writer_free(writer);
+    struct restore_source ret = memrestore_file("backup", buf_bytes(&file));
+    msg_backup_close(backup);
+    backup_writer_free(writer);
     chunk_out_done(&chunk);
     buf_done(&file);
     return ret;
@@ -137,13 +136,13 @@ static struct restore_source changed_snapshot(struct msg *msg, struct snapshot_h
 
 static void read_frames(struct bytes input)
 {
-    struct snapshot_reader *reader = snapshot_reader_new();
-    struct snapshot_frame frame;
-    snapshot_feed(reader, bytes_of_string("LSNP"));
-    snapshot_feed(reader, input);
-    while (snapshot_next(reader, &frame, NULL) == OK && frame.kind != SNAPSHOT_NO_FRAME)
+    struct backup_reader *reader = backup_reader_new();
+    struct backup_frame frame;
+    backup_feed(reader, bytes_of_string("LSNP"));
+    backup_feed(reader, input);
+    while (backup_next(reader, &frame, NULL) == OK && frame.kind != BACKUP_NO_FRAME)
         continue;
-    snapshot_reader_free(reader);
+    backup_reader_free(reader);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -154,13 +153,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct msg *msg = memrestore_msg(store);
     struct restore_source sources[2];
     struct memrestore restore;
-    struct snapshot_head head = {0};
+    struct backup_head head = {0};
     bool forges_end = size % CHANGE_BYTES != 0, is_verified = true;
     read_frames(input);
     for (uint8_t i = 0; i < ARRAY_LEN(sources); i++) {
         if (!play(store, msg, i + 1))
             abort();
-        sources[i] = changed_snapshot(msg, &head, input, forges_end, &is_verified);
+        sources[i] = changed_backup(msg, &head, input, forges_end, &is_verified);
     }
     msg_free(msg);
     uint32_t count = size % 2 == 0 ? 2 : 1;

@@ -8,7 +8,7 @@
  */
 #include <stdlib.h>
 
-#include "msg/snapshot/merging.h"
+#include "msg/backup/merging.h"
 
 /* Writes the deleted range from the seq after `after` to `end`, unless it is empty. The range counts as having had
  * no messages, so the running totals are the same at both of its edges. */

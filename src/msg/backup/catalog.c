@@ -9,10 +9,10 @@
 #include <stdlib.h>
 
 #include "msg/apply/state.h"
-#include "msg/snapshot/rows.h"
+#include "msg/backup/rows.h"
 #include "store/forgotten.h"
 
-struct msg_catalog *msg_catalog_new(struct snapshot_scope scope)
+struct msg_catalog *msg_catalog_new(struct backup_scope scope)
 {
     struct msg_catalog *catalog = alloc_zero(sizeof(*catalog));
     catalog->scope = scope;
@@ -87,7 +87,7 @@ uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
 
 static bool list_channel(struct msg_catalog *catalog, const struct store_row *row)
 {
-    const struct snapshot_scope *scope = &catalog->scope;
+    const struct backup_scope *scope = &catalog->scope;
     if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, scope->slot_count) != scope->slot)
         return false;
     if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES)
@@ -139,7 +139,7 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
     return true;
 }
 
-static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
+static bool list_message(struct msg_catalog *catalog, struct backup_row *row)
 {
     assert(catalog->is_complete); /* check_channels has found all deletes and edits */
     const struct store_row *is = &row->is;
@@ -156,7 +156,7 @@ static bool list_message(struct msg_catalog *catalog, struct snapshot_row *row)
     return true;
 }
 
-static bool list_row(struct msg_catalog *catalog, struct snapshot_row *row)
+static bool list_row(struct msg_catalog *catalog, struct backup_row *row)
 {
     if (row->is_edit)
         return list_edit(catalog, &row->is);
@@ -203,9 +203,9 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
 {
     uint32_t slot = catalog->scope.slot;
     struct reader reader = reader_of(rows);
-    struct snapshot_row row;
+    struct backup_row row;
     while (chunk_row_next(&reader, &row.raw)) {
-        enum err err = snapshot_row_decode(&row, slot, &catalog->ranges, why);
+        enum err err = backup_row_decode(&row, slot, &catalog->ranges, why);
         if (err != OK)
             return err;
         if (!follows(catalog, &row.raw))
@@ -222,7 +222,7 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
 
         if (!list_row(catalog, &row))
             return why_set(why, ERR_CORRUPT, "a row of slot %u contradicts the rows before it", slot);
-        snapshot_row_count(&row.raw, &catalog->counts);
+        backup_row_count(&row.raw, &catalog->counts);
 
         err = visit == NULL ? OK : visit(arg, &row, why);
         if (err != OK)
@@ -236,9 +236,9 @@ enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct 
     return catalog_visit(catalog, rows, NULL, NULL, why);
 }
 
-enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_counts counts, struct why *why)
+enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why)
 {
-    const struct snapshot_counts *own = &catalog->counts;
+    const struct backup_counts *own = &catalog->counts;
     uint32_t slot = catalog->scope.slot;
     if (own->messages != counts.messages || own->channels != counts.channels || own->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);

@@ -9,35 +9,35 @@
  *
  * `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can return
  * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time. */
-#ifndef MSG_SNAPSHOT_H
-#define MSG_SNAPSHOT_H
+#ifndef MSG_BACKUP_H
+#define MSG_BACKUP_H
 
 #include "msg/msg.h"
 #include "raft/types.h"
-#include "wire/snapshot_rows.h"
+#include "wire/backup_rows.h"
 
 /* ---- reading a slot (read.c) ---------------------------------------------------------------------- */
-struct msg_snapshot;
+struct msg_backup;
 
-struct msg_snapshot_info {
+struct msg_backup_info {
     struct raft_pos applied;
-    struct snapshot_counts counts; /* of the rows returned so far */
+    struct backup_counts counts; /* of the rows returned so far */
 };
 
 /*
  * Takes a snapshot of the store. Close it soon, because it keeps removed rows on disk, and close it before the store.
- * since: as in struct snapshot_scope.
+ * since: as in struct backup_scope.
  * Errors: ERR_UNREADY   an install is replacing the slot
  *         ERR_CONFLICT  since is above the applied index
  */
-MUST_USE enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret,
-                                    struct why *why);
-void msg_snapshot_close(struct msg_snapshot *snapshot); /* NULL is allowed */
-const struct msg_snapshot_info *msg_snapshot_info(const struct msg_snapshot *snapshot);
+MUST_USE enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_backup **ret,
+                                  struct why *why);
+void msg_backup_close(struct msg_backup *backup); /* NULL is allowed */
+const struct msg_backup_info *msg_backup_info(const struct msg_backup *backup);
 /* Returns the next rows: about 256 KiB or one large row, possibly none. They are valid until the next call.
  * *ret_is_last: no more rows follow. With since 0, the last call fails if the rows do not match the slot's digest. */
-MUST_USE enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows, bool *ret_is_last,
-                                    struct why *why);
+MUST_USE enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool *ret_is_last,
+                                  struct why *why);
 
 /* ---- checking the rows of a slot (catalog.c) -------------------------------------------------------- */
 /* A restore checks each of its sources (a backup or a data directory) with this code. It needs no store. It keeps
@@ -45,11 +45,11 @@ MUST_USE enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes 
  * build */
 struct msg_catalog;
 
-struct msg_catalog *msg_catalog_new(struct snapshot_scope scope);
+struct msg_catalog *msg_catalog_new(struct backup_scope scope);
 void msg_catalog_free(struct msg_catalog *catalog); /* NULL is allowed */
 MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why);
 /* Checks that the rows add up to `counts`. With since 0, also checks that each channel has all its messages. */
-MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct snapshot_counts counts, struct why *why);
+MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why);
 
 /* ---- building a slot (merge.c, channels.c, undo*.c) ------------------------------------------------- */
 /* For each source, the newest first: msg_merge_begin_source, msg_merge_add for its rows, and msg_merge_end_source. Then
@@ -114,7 +114,7 @@ struct msg_merge_result {
 
 struct msg_merge *msg_merge_new(const struct msg_merge_options *options);
 void msg_merge_free(struct msg_merge *merge); /* NULL is allowed */
-void msg_merge_begin_source(struct msg_merge *merge, struct snapshot_scope scope);
+void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope);
 /* Errors: those of msg_catalog_add. Only msg_merge_end_source or msg_merge_free may follow an error. */
 MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why);
 /* Whether the current source has given its whole catalog. If so, it can decide, even if its messages break off. */
@@ -123,7 +123,7 @@ bool msg_merge_has_catalog(const struct msg_merge *merge);
  * Errors: those of msg_catalog_end
  *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete
  *                       log */
-MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct snapshot_counts *counts, struct why *why);
+MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);
 /* Checks the messages of each channel against the deciding source. Writes the channels and the applied position, which

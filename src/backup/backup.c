@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes and reads the frames of a backup. The checksum of a frame is seeded with that of the frame before it in the
  * same slot, so it also detects frames that are missing, repeated or out of order. */
-#include "snapshot/snapshot.h"
+#include "backup/backup.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +21,7 @@ enum {
     MARK_BYTES = MAGIC_BYTES + 1,
     HEADER_BYTES = MAGIC_BYTES + 1 + 1 + 4, /* magic, version, kind, length of the body */
     CHECKSUM_BYTES = 8,
-    BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(SNAPSHOT_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
+    BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(BACKUP_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
     BEGIN_MAX_BYTES = 512, /* of a whole BEGIN frame */
     COMPRESSION_LEVEL = 1,
     READ_BYTES = 128 * 1024,
@@ -30,7 +30,7 @@ enum {
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
 /* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. */
-static void head_fields(struct codec *codec, struct snapshot_head *head)
+static void head_fields(struct codec *codec, struct backup_head *head)
 {
     codec_bool(codec, &head->is_differential);
     codec_string(codec, head->cluster_id, sizeof(head->cluster_id));
@@ -38,19 +38,19 @@ static void head_fields(struct codec *codec, struct snapshot_head *head)
     codec_u32(codec, &head->slot_count, SLOTS_MAX);
     codec_u32(codec, &head->slot, SLOTS_MAX);
     codec_u32(codec, &head->feature_level, UINT32_MAX);
-    codec_u64(codec, &head->index, SNAPSHOT_INDEX_MAX);
+    codec_u64(codec, &head->index, BACKUP_INDEX_MAX);
     codec_u64(codec, &head->term, INT64_MAX);
     codec_u64(codec, &head->since, head->is_differential ? head->index : 0);
     codec_u64(codec, &head->known_ms, TIME_MAX_MS);
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
-static void counts_fields(struct codec *codec, struct snapshot_counts *counts)
+static void counts_fields(struct codec *codec, struct backup_counts *counts)
 {
     CODEC_NUMBERS(codec, &counts->messages, &counts->channels, &counts->hash);
 }
 
-enum err snapshot_check_level(const struct snapshot_head *head, uint32_t feature_level, struct why *why)
+enum err backup_check_level(const struct backup_head *head, uint32_t feature_level, struct why *why)
 {
     if (head->feature_level <= feature_level)
         return OK;
@@ -69,28 +69,28 @@ static size_t end_of_mark(struct bytes bytes, size_t from)
 
 /* Computes the checksum of a frame. ROWS and END frames are chained to the previous frame; other kinds start a new
  * chain. */
-static uint64_t checksum_of(enum snapshot_frame_kind kind, struct bytes frame, uint64_t previous)
+static uint64_t checksum_of(enum backup_frame_kind kind, struct bytes frame, uint64_t previous)
 {
-    bool continues = kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END;
+    bool continues = kind == BACKUP_ROWS || kind == BACKUP_END;
     return hash64_of(frame, continues ? previous : 0);
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
 
-struct snapshot_writer {
+struct backup_writer {
     ZSTD_CCtx *zstd;   /* owned */
     uint64_t checksum; /* of the last frame */
 };
 
-struct snapshot_writer *snapshot_writer_new(void)
+struct backup_writer *backup_writer_new(void)
 {
-    struct snapshot_writer *writer = alloc_zero(sizeof(*writer));
+    struct backup_writer *writer = alloc_zero(sizeof(*writer));
     writer->zstd = ZSTD_createCCtx();
     assert(writer->zstd != NULL && "out of memory");
     return writer;
 }
 
-void snapshot_writer_free(struct snapshot_writer *writer)
+void backup_writer_free(struct backup_writer *writer)
 {
     if (writer != NULL)
         (void)ZSTD_freeCCtx(writer->zstd);
@@ -98,7 +98,7 @@ void snapshot_writer_free(struct snapshot_writer *writer)
 }
 
 /* Appends a header without its length. Returns where the frame starts. */
-static size_t begin_frame(enum snapshot_frame_kind kind, struct buf *out)
+static size_t begin_frame(enum backup_frame_kind kind, struct buf *out)
 {
     size_t start = out->len;
     buf_append(out, MAGIC, MAGIC_BYTES);
@@ -109,23 +109,23 @@ static size_t begin_frame(enum snapshot_frame_kind kind, struct buf *out)
 }
 
 /* Finishes the frame that begins at `start`: sets its length, and appends its checksum. */
-static void end_frame(struct snapshot_writer *writer, enum snapshot_frame_kind kind, size_t start, struct buf *out)
+static void end_frame(struct backup_writer *writer, enum backup_frame_kind kind, size_t start, struct buf *out)
 {
     buf_set_le32(out, start + HEADER_BYTES - 4, (uint32_t)(out->len - start - HEADER_BYTES));
     writer->checksum = checksum_of(kind, bytes_of(out->data + start, out->len - start), writer->checksum);
     buf_put_le64(out, writer->checksum);
 }
 
-void snapshot_write_begin(struct snapshot_writer *writer, const struct snapshot_head *head, struct buf *out)
+void backup_write_begin(struct backup_writer *writer, const struct backup_head *head, struct buf *out)
 {
-    size_t start = begin_frame(SNAPSHOT_BEGIN, out);
+    size_t start = begin_frame(BACKUP_BEGIN, out);
     struct codec codec = codec_writer(out);
-    head_fields(&codec, (struct snapshot_head *)head);
-    end_frame(writer, SNAPSHOT_BEGIN, start, out);
+    head_fields(&codec, (struct backup_head *)head);
+    end_frame(writer, BACKUP_BEGIN, start, out);
 }
 
 /* Puts a zero byte, which is no kind of frame, after each FRAME_MARK in the body that begins at `start`. A payload can
- * contain the frames of a backup, and snapshot_skip_damage must not take them for its own. */
+ * contain the frames of a backup, and backup_skip_damage must not take them for its own. */
 static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
@@ -147,59 +147,59 @@ static void escape_marks(struct buf *out, size_t start)
     buf_done(&rest);
 }
 
-void snapshot_write_rows(struct snapshot_writer *writer, struct bytes rows, struct buf *out)
+void backup_write_rows(struct backup_writer *writer, struct bytes rows, struct buf *out)
 {
-    assert(rows.len <= SNAPSHOT_ROWS_MAX_BYTES);
+    assert(rows.len <= BACKUP_ROWS_MAX_BYTES);
 
     /* Compress directly into `out`, and give back the space that was not needed. */
-    size_t start = begin_frame(SNAPSHOT_ROWS, out), bound = ZSTD_compressBound(rows.len);
+    size_t start = begin_frame(BACKUP_ROWS, out), bound = ZSTD_compressBound(rows.len);
     size_t len = ZSTD_compressCCtx(writer->zstd, buf_extend(out, bound), bound, rows.data, rows.len, COMPRESSION_LEVEL);
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
 
     escape_marks(out, start + HEADER_BYTES);
-    end_frame(writer, SNAPSHOT_ROWS, start, out);
+    end_frame(writer, BACKUP_ROWS, start, out);
 }
 
-void snapshot_write_end(struct snapshot_writer *writer, struct snapshot_counts counts, struct buf *out)
+void backup_write_end(struct backup_writer *writer, struct backup_counts counts, struct buf *out)
 {
-    size_t start = begin_frame(SNAPSHOT_END, out);
+    size_t start = begin_frame(BACKUP_END, out);
     struct codec codec = codec_writer(out);
     counts_fields(&codec, &counts);
-    end_frame(writer, SNAPSHOT_END, start, out);
+    end_frame(writer, BACKUP_END, start, out);
 }
 
-void snapshot_write_failure(struct snapshot_writer *writer, const char *text, struct buf *out)
+void backup_write_failure(struct backup_writer *writer, const char *text, struct buf *out)
 {
-    size_t start = begin_frame(SNAPSHOT_FAILURE, out);
+    size_t start = begin_frame(BACKUP_FAILURE, out);
     buf_append_string(out, text);
-    end_frame(writer, SNAPSHOT_FAILURE, start, out);
+    end_frame(writer, BACKUP_FAILURE, start, out);
 }
 
 /* ---- reading ------------------------------------------------------------------------------------ */
 
-struct snapshot_reader {
-    struct snapshot_state state;
+struct backup_reader {
+    struct backup_state state;
     bool is_in_slot;   /* a BEGIN frame has no END yet */
-    bool is_skipping;  /* snapshot_skip_damage is looking for a BEGIN frame */
-    bool has_jumped;   /* snapshot_skip_rows has moved the file to an END frame, which is not read yet */
+    bool is_skipping;  /* backup_skip_damage is looking for a BEGIN frame */
+    bool has_jumped;   /* backup_skip_rows has moved the file to an END frame, which is not read yet */
     uint64_t checksum; /* of the last frame */
     struct buf input;  /* owned */
-    size_t accepted;   /* bytes at the start of input that snapshot_next has returned */
+    size_t accepted;   /* bytes at the start of input that backup_next has returned */
     struct buf body;   /* owned; the body of a ROWS frame without the bytes of escape_marks */
-    struct buf rows;   /* owned; the result of snapshot_rows */
+    struct buf rows;   /* owned; the result of backup_rows */
     ZSTD_DCtx *zstd;   /* owned */
 };
 
-struct snapshot_reader *snapshot_reader_new(void)
+struct backup_reader *backup_reader_new(void)
 {
-    struct snapshot_reader *reader = alloc_zero(sizeof(*reader));
+    struct backup_reader *reader = alloc_zero(sizeof(*reader));
     reader->zstd = ZSTD_createDCtx();
     assert(reader->zstd != NULL && "out of memory");
     return reader;
 }
 
-void snapshot_reader_free(struct snapshot_reader *reader)
+void backup_reader_free(struct backup_reader *reader)
 {
     if (reader == NULL)
         return;
@@ -210,19 +210,19 @@ void snapshot_reader_free(struct snapshot_reader *reader)
     free(reader);
 }
 
-const struct snapshot_state *snapshot_reader_state(const struct snapshot_reader *reader)
+const struct backup_state *backup_reader_state(const struct backup_reader *reader)
 {
     return &reader->state;
 }
 
-bool snapshot_is_complete(const struct snapshot_reader *reader)
+bool backup_is_complete(const struct backup_reader *reader)
 {
     return reader->state.slots_done > 0 && reader->state.slots_done == reader->state.head.slot_count;
 }
 
 /* Drops the input that was already returned as frames, extends the input by len bytes, and returns a pointer to
  * them. */
-static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
+static uint8_t *extend_input(struct backup_reader *reader, size_t len)
 {
     assert(reader->accepted <= reader->input.len);
     struct buf *input = &reader->input;
@@ -236,36 +236,36 @@ static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
     return buf_extend(input, len);
 }
 
-void snapshot_feed(struct snapshot_reader *reader, struct bytes bytes)
+void backup_feed(struct backup_reader *reader, struct bytes bytes)
 {
     if (bytes.len > 0)
         memcpy(extend_input(reader, bytes.len), bytes.data, bytes.len);
 }
 
-void snapshot_discard(struct snapshot_reader *reader)
+void backup_discard(struct backup_reader *reader)
 {
     reader->input.len = reader->accepted;
 }
 
 /* Returns err, with a text that says where the backup is damaged. */
-static enum err refuse(const struct snapshot_reader *reader, enum err err, const char *what, struct why *why)
+static enum err refuse(const struct backup_reader *reader, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "the backup is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
                    reader->state.slots_done, what);
 }
 
 /* Returns whether two heads agree in the cluster and in the kind of backup, as all slots of a file must. */
-static bool is_same_backup(const struct snapshot_head *a, const struct snapshot_head *b)
+static bool is_same_backup(const struct backup_head *a, const struct backup_head *b)
 {
     return a->is_differential == b->is_differential && a->slot_count == b->slot_count &&
            cluster_identity_is_same(&a->cluster, &b->cluster);
 }
 
 /* Checks that a BEGIN frame is for the expected slot and the same cluster, and starts that slot. */
-static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, struct why *why)
+static enum err accept_begin(struct backup_reader *reader, struct bytes body, struct why *why)
 {
-    struct snapshot_state *state = &reader->state;
-    struct snapshot_head head = {0};
+    struct backup_state *state = &reader->state;
+    struct backup_head head = {0};
     struct codec codec = codec_reader(body, NULL);
     bool is_first = state->head.slot_count == 0;
 
@@ -280,7 +280,7 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
                        state->slots_done);
 
     if (!is_first && !is_same_backup(&head, &state->head))
-        return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
+        return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of backup", why);
 
     state->head = head;
     state->slots_done = head.slot;
@@ -290,8 +290,7 @@ static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, 
 }
 
 /* Finishes the current slot, and adds its totals to the reader's state. */
-static enum err accept_end(struct snapshot_reader *reader, struct bytes body, struct snapshot_counts *ret,
-                           struct why *why)
+static enum err accept_end(struct backup_reader *reader, struct bytes body, struct backup_counts *ret, struct why *why)
 {
     struct codec codec = codec_reader(body, NULL);
     counts_fields(&codec, ret);
@@ -307,19 +306,19 @@ static enum err accept_end(struct snapshot_reader *reader, struct bytes body, st
 }
 
 /* Checks that a frame may come at this point, and updates the reader's state. A FAILURE frame becomes an error. */
-static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struct bytes body,
-                             struct snapshot_counts *ret_counts, struct why *why)
+static enum err accept_frame(struct backup_reader *reader, uint8_t kind, struct bytes body,
+                             struct backup_counts *ret_counts, struct why *why)
 {
-    if (kind == SNAPSHOT_BEGIN)
+    if (kind == BACKUP_BEGIN)
         return accept_begin(reader, body, why);
-    if (kind == SNAPSHOT_FAILURE)
+    if (kind == BACKUP_FAILURE)
         return why_set(why, ERR_CORRUPT, "the node could not send slot %u: %.*s", reader->state.slots_done,
                        (int)body.len, (const char *)body.data);
 
-    bool continues_slot = kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END;
+    bool continues_slot = kind == BACKUP_ROWS || kind == BACKUP_END;
     if (!reader->is_in_slot || !continues_slot)
         return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
-    return kind == SNAPSHOT_END ? accept_end(reader, body, ret_counts, why) : OK;
+    return kind == BACKUP_END ? accept_end(reader, body, ret_counts, why) : OK;
 }
 
 static struct bytes body_of(struct bytes frame)
@@ -327,15 +326,15 @@ static struct bytes body_of(struct bytes frame)
     return bytes_of(frame.data + HEADER_BYTES, frame.len - HEADER_BYTES - CHECKSUM_BYTES);
 }
 
-enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *ret, struct why *why)
+enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, struct why *why)
 {
     size_t left = reader->input.len - reader->accepted;
-    *ret = (struct snapshot_frame){.kind = SNAPSHOT_NO_FRAME};
+    *ret = (struct backup_frame){.kind = BACKUP_NO_FRAME};
     if (left == 0)
         return OK;
 
     const uint8_t *start = reader->input.data + reader->accepted;
-    if (snapshot_is_complete(reader))
+    if (backup_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
     bool has_magic = memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) == 0;
@@ -363,12 +362,12 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
         return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
 
-    struct snapshot_counts counts = {0};
+    struct backup_counts counts = {0};
     enum err err = accept_frame(reader, kind, body, &counts, why);
     if (err != OK)
         return err;
 
-    *ret = (struct snapshot_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
+    *ret = (struct backup_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
     reader->accepted += ret->encoded.len;
     reader->state.bytes += ret->encoded.len;
@@ -376,9 +375,9 @@ enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *re
 }
 
 /* Returns the error for a file that ends before its last slot does. */
-static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why)
+static enum err refuse_cut(const struct backup_reader *reader, struct why *why)
 {
-    const struct snapshot_state *state = &reader->state;
+    const struct backup_state *state = &reader->state;
     uint64_t bytes = state->bytes + reader->input.len - reader->accepted;
     if (bytes == 0)
         return why_set(why, ERR_CORRUPT, "the file is empty");
@@ -387,7 +386,7 @@ static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why
 }
 
 /* Reads more input. *ret_is_end: the file has no more. */
-static enum err read_input(struct snapshot_reader *reader, int fd, bool *ret_is_end, struct why *why)
+static enum err read_input(struct backup_reader *reader, int fd, bool *ret_is_end, struct why *why)
 {
     /* After a jump, the rows of the next slot are probably not needed either. */
     size_t wanted = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
@@ -399,17 +398,17 @@ static enum err read_input(struct snapshot_reader *reader, int fd, bool *ret_is_
     return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
 
-enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_frame *ret, struct why *why)
+enum err backup_read(struct backup_reader *reader, int fd, struct backup_frame *ret, struct why *why)
 {
     bool is_end = false;
     for (;;) {
-        enum err err = snapshot_next(reader, ret, why);
-        if (err != OK || ret->kind != SNAPSHOT_NO_FRAME)
+        enum err err = backup_next(reader, ret, why);
+        if (err != OK || ret->kind != BACKUP_NO_FRAME)
             return err;
 
         /* The input has no whole frame yet. */
         if (is_end)
-            return snapshot_is_complete(reader) ? OK : refuse_cut(reader, why);
+            return backup_is_complete(reader) ? OK : refuse_cut(reader, why);
         err = read_input(reader, fd, &is_end, why);
         if (err != OK)
             return err;
@@ -431,16 +430,16 @@ static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
 
         if (!has_mark)
             return false;
-        if (kind == SNAPSHOT_END)
+        if (kind == BACKUP_END)
             return true;
-        if (kind != SNAPSHOT_ROWS || body_len > BODY_MAX_BYTES)
+        if (kind != BACKUP_ROWS || body_len > BODY_MAX_BYTES)
             return false;
         *offset += HEADER_BYTES + (off_t)body_len + CHECKSUM_BYTES;
     }
     return false;
 }
 
-void snapshot_skip_rows(struct snapshot_reader *reader, int fd)
+void backup_skip_rows(struct backup_reader *reader, int fd)
 {
     assert(reader->is_in_slot);
     off_t read_to = lseek(fd, 0, SEEK_CUR);
@@ -459,32 +458,32 @@ void snapshot_skip_rows(struct snapshot_reader *reader, int fd)
     if (lseek(fd, end, SEEK_SET) != end)
         return;
 
-    snapshot_discard(reader);
+    backup_discard(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end - start);
     reader->has_jumped = true;
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one. */
-static bool accept_if_begin(struct snapshot_reader *reader)
+static bool accept_if_begin(struct backup_reader *reader)
 {
     struct reader in = reader_of(bytes_of(reader->input.data + reader->accepted, reader->input.len - reader->accepted));
-    struct snapshot_frame frame;
+    struct backup_frame frame;
     bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
     if (!has_mark)
         return false;
     uint8_t kind = reader_u8(&in);
     uint32_t body_len = reader_le32(&in);
-    if (kind != SNAPSHOT_BEGIN || body_len > BEGIN_MAX_BYTES)
+    if (kind != BACKUP_BEGIN || body_len > BEGIN_MAX_BYTES)
         return false;
 
     reader->is_skipping = true;
-    enum err err = snapshot_next(reader, &frame, NULL);
+    enum err err = backup_next(reader, &frame, NULL);
     reader->is_skipping = false;
-    return err == OK && frame.kind == SNAPSHOT_BEGIN;
+    return err == OK && frame.kind == BACKUP_BEGIN;
 }
 
-enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why *why)
+enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why)
 {
     /* Try each byte as the beginning of a BEGIN frame. The input always holds enough for a whole one, if the file
      * does. */
@@ -508,7 +507,7 @@ enum err snapshot_skip_damage(struct snapshot_reader *reader, int fd, struct why
 }
 
 /* Returns the body of a ROWS frame as it was before escape_marks. */
-static struct bytes unescape_marks(struct snapshot_reader *reader, struct bytes body)
+static struct bytes unescape_marks(struct backup_reader *reader, struct bytes body)
 {
     size_t done = 0;
     buf_clear(&reader->body);
@@ -523,17 +522,16 @@ static struct bytes unescape_marks(struct snapshot_reader *reader, struct bytes 
     return buf_bytes(&reader->body);
 }
 
-enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_frame *frame, struct bytes *ret,
-                       struct why *why)
+enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret, struct why *why)
 {
-    assert(frame->kind == SNAPSHOT_ROWS);
+    assert(frame->kind == BACKUP_ROWS);
     struct bytes body = unescape_marks(reader, body_of(frame->encoded));
 
     /* Zstandard reports an error as a huge size, so the limit refuses that too. */
     unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len);
     buf_clear(&reader->rows);
     bool is_decompressed = false;
-    if (len <= SNAPSHOT_ROWS_MAX_BYTES) {
+    if (len <= BACKUP_ROWS_MAX_BYTES) {
         uint8_t *rows = buf_extend(&reader->rows, len);
         is_decompressed = ZSTD_decompressDCtx(reader->zstd, rows, len, body.data, body.len) == len;
     }

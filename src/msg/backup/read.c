@@ -13,7 +13,7 @@
 
 #include "msg/apply/jobs.h"
 #include "msg/install/installing.h"
-#include "msg/snapshot/rows.h"
+#include "msg/backup/rows.h"
 
 /* The most rows that one call looks at, so that it ends soon even if it leaves out all of them. */
 enum { SCANNED_MAX = 100000 };
@@ -42,10 +42,10 @@ struct changed_channel {
     struct ranges to_send; /* those, and the seqs of the messages that were edited after `since` */
 };
 
-struct msg_snapshot {
+struct msg_backup {
     struct msg_source *source; /* owned */
     uint64_t since;
-    struct msg_snapshot_info info;
+    struct msg_backup_info info;
     enum section section;
     struct chunk_writer writer; /* its cursor is the position in the section */
     struct chunk_out chunk;     /* owned */
@@ -97,12 +97,12 @@ struct hash128 row_hash(const struct store_row *row)
 
 /* ---- which records and jobs a differential backup has ------------------------------------------------ */
 
-bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor)
+bool backup_leaves_out_jobs(uint64_t since, struct floor floor)
 {
     return floor.requested <= since;
 }
 
-bool snapshot_has_job(uint64_t since, const struct row_delete_job *job)
+bool backup_has_job(uint64_t since, const struct row_delete_job *job)
 {
     /* An undo needs the held jobs before it reads the full backup. */
     bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
@@ -115,33 +115,33 @@ static bool note_job(void *jobs, const struct job_entry *entry)
     return true;
 }
 
-/* Finds the jobs of snapshot_has_job through their indexes, so that the others are not even read. */
-static enum err find_jobs(struct msg_snapshot *snapshot, struct why *why)
+/* Finds the jobs of backup_has_job through their indexes, so that the others are not even read. */
+static enum err find_jobs(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    uint64_t since = snapshot_leaves_out_jobs(snapshot->since, source->state.floor) ? snapshot->since : 0;
+    struct msg_source *source = backup->source;
+    uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
 
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
-        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &snapshot->jobs);
+        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &backup->jobs);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
 /* Notes the channels that were forgotten after `since`. */
-static enum err find_forgotten(struct msg_snapshot *snapshot, struct why *why)
+static enum err find_forgotten(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    if (source->state.forgotten <= snapshot->since)
+    struct msg_source *source = backup->source;
+    if (source->state.forgotten <= backup->since)
         return OK;
 
     struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, NULL,
-                                                    snapshot->since + 1, source->state.forgotten);
+                                                    backup->since + 1, source->state.forgotten);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->trace.is_last)
-            map_put_u64(snapshot->renamed, record->trace.number, snapshot);
+            map_put_u64(backup->renamed, record->trace.number, backup);
     }
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
@@ -149,18 +149,18 @@ static enum err find_forgotten(struct msg_snapshot *snapshot, struct why *why)
 
 /* Whether a differential backup has this delete record. It leaves out a record from before `since`, unless the
  * record may have lost its channel's name since then. An older source would still have that name. */
-static bool has_record(const struct msg_snapshot *snapshot, const struct row_delete_record *record)
+static bool has_record(const struct msg_backup *backup, const struct row_delete_record *record)
 {
-    return record->log_index > snapshot->since ||
-           (record->channel.id.len == 0 && map_find_u64(snapshot->renamed, record->trace.number) != NULL);
+    return record->log_index > backup->since ||
+           (record->channel.id.len == 0 && map_find_u64(backup->renamed, record->trace.number) != NULL);
 }
 
 /* Adds the next jobs of a differential backup to the chunk, until it is full. */
-static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
+static enum err add_jobs(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    struct chunk_writer *writer = &snapshot->writer;
-    const struct ranges *jobs = &snapshot->jobs;
+    struct msg_source *source = backup->source;
+    struct chunk_writer *writer = &backup->writer;
+    const struct ranges *jobs = &backup->jobs;
     for (;;) {
         size_t i = ranges_first_ending_from(jobs, writer->at.number + 1);
         if (i == jobs->count)
@@ -181,20 +181,20 @@ static enum err add_jobs(struct msg_snapshot *snapshot, struct why *why)
 }
 
 /* Moves the cursor past the proofs and the jobs, which come before the index of users in their family. */
-static void skip_to_user_rows(struct msg_snapshot *snapshot)
+static void skip_to_user_rows(struct msg_backup *backup)
 {
-    const struct store_row last_job = {STORE_USERS, snapshot->source->slot, .number = UINT64_MAX,
-                                       .kind = STORE_USERS_JOB, .delete_job.log_index = UINT64_MAX};
+    const struct store_row last_job = {STORE_USERS, backup->source->slot, .number = UINT64_MAX, .kind = STORE_USERS_JOB,
+                                       .delete_job.log_index = UINT64_MAX};
     struct buf key = BUF_INIT, value = BUF_INIT;
     store_row_encode(&last_job, &key, &value);
-    cursor_set_key(&snapshot->writer.at, buf_bytes(&key));
+    cursor_set_key(&backup->writer.at, buf_bytes(&key));
     buf_done(&key);
     buf_done(&value);
 }
 
 /* ---- opening and closing ----------------------------------------------------------------------------- */
 
-/* Checks that a backup since this log index can be made from the slot. Errors: as msg_snapshot_open */
+/* Checks that a backup since this log index can be made from the slot. Errors: as msg_backup_open */
 static enum err check_source(struct msg_source *source, uint32_t slot, uint64_t since, struct why *why)
 {
     /* While an install runs, the rows of the slot are incomplete. */
@@ -212,7 +212,7 @@ static enum err check_source(struct msg_source *source, uint32_t slot, uint64_t 
     return OK;
 }
 
-enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_snapshot **ret, struct why *why)
+enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_backup **ret, struct why *why)
 {
     struct msg_source *source;
     enum err err = msg_source_open(msg, slot, &source, why);
@@ -225,76 +225,75 @@ enum err msg_snapshot_open(struct msg *msg, uint32_t slot, uint64_t since, struc
         return err;
     }
 
-    struct msg_snapshot *snapshot = alloc_zero(sizeof(*snapshot));
-    snapshot->source = source;
-    snapshot->since = since;
-    snapshot->info.applied = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    snapshot->writer.source = source;
-    snapshot->writer.chunk = &snapshot->chunk;
-    snapshot->writer.max_rows = WIRE_CHUNK_ROWS_MAX;
-    snapshot->writer.max_bytes = WIRE_CHUNK_SOFT_BYTES;
+    struct msg_backup *backup = alloc_zero(sizeof(*backup));
+    backup->source = source;
+    backup->since = since;
+    backup->info.applied = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
+    backup->writer.source = source;
+    backup->writer.chunk = &backup->chunk;
+    backup->writer.max_rows = WIRE_CHUNK_ROWS_MAX;
+    backup->writer.max_bytes = WIRE_CHUNK_SOFT_BYTES;
 
-    arena_init(&snapshot->arena);
-    snapshot->by_name = map_new();
-    snapshot->last_changed = &snapshot->changed;
-    snapshot->renamed = map_new();
+    arena_init(&backup->arena);
+    backup->by_name = map_new();
+    backup->last_changed = &backup->changed;
+    backup->renamed = map_new();
 
     if (since != 0)
-        err = find_jobs(snapshot, why);
+        err = find_jobs(backup, why);
     if (since != 0 && err == OK)
-        err = find_forgotten(snapshot, why);
+        err = find_forgotten(backup, why);
     if (err != OK) {
-        msg_snapshot_close(snapshot);
+        msg_backup_close(backup);
         return err;
     }
-    *ret = snapshot;
+    *ret = backup;
     return OK;
 }
 
-void msg_snapshot_close(struct msg_snapshot *snapshot)
+void msg_backup_close(struct msg_backup *backup)
 {
-    if (snapshot == NULL)
+    if (backup == NULL)
         return;
-    for (struct changed_channel *channel = snapshot->changed; channel != NULL; channel = channel->next) {
+    for (struct changed_channel *channel = backup->changed; channel != NULL; channel = channel->next) {
         ranges_done(&channel->deleted);
         ranges_done(&channel->edited);
         ranges_done(&channel->to_send);
     }
-    msg_source_close(snapshot->source);
-    chunk_out_done(&snapshot->chunk);
-    buf_done(&snapshot->ranges);
-    buf_done(&snapshot->last_key);
-    buf_done(&snapshot->last_value);
-    arena_done(&snapshot->arena);
-    map_free(snapshot->by_name, NULL);
-    map_free(snapshot->renamed, NULL);
-    ranges_done(&snapshot->jobs);
-    free(snapshot);
+    msg_source_close(backup->source);
+    chunk_out_done(&backup->chunk);
+    buf_done(&backup->ranges);
+    buf_done(&backup->last_key);
+    buf_done(&backup->last_value);
+    arena_done(&backup->arena);
+    map_free(backup->by_name, NULL);
+    map_free(backup->renamed, NULL);
+    ranges_done(&backup->jobs);
+    free(backup);
 }
 
-const struct msg_snapshot_info *msg_snapshot_info(const struct msg_snapshot *snapshot)
+const struct msg_backup_info *msg_backup_info(const struct msg_backup *backup)
 {
-    return &snapshot->info;
+    return &backup->info;
 }
 
 /* ---- channels -------------------------------------------------------------------------------------- */
 
-static struct changed_channel *find_changed(const struct msg_snapshot *snapshot, struct channel name)
+static struct changed_channel *find_changed(const struct msg_backup *backup, struct channel name)
 {
     struct name_key space;
-    return map_find(snapshot->by_name, name_key_of(name, &space));
+    return map_find(backup->by_name, name_key_of(name, &space));
 }
 
 /* Remembers a channel for the later sections, unless it has no deleted, edited or new message. last_index: no message
  * of the channel was stored after this log index. */
-static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows rows, uint64_t last_index,
-                             struct why *why)
+static enum err note_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index, struct why *why)
 {
     struct name_key space;
     uint64_t first = 0, below;
     enum err err = OK;
-    if (last_index > snapshot->since)
-        err = source_find_suffix(snapshot->source, rows, snapshot->since, rows.row->last_seq, &first, &below, why);
+    if (last_index > backup->since)
+        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first, &below, why);
     if (err != OK)
         return err;
 
@@ -303,70 +302,70 @@ static enum err note_channel(struct msg_snapshot *snapshot, struct channel_rows 
         return OK;
 
     if (rows.row->deleted_count > 0) /* a FORGET may have stopped halfway */
-        map_put_u64(snapshot->renamed, rows.row->number, snapshot);
+        map_put_u64(backup->renamed, rows.row->number, backup);
 
-    struct changed_channel *channel = arena_alloc(&snapshot->arena, sizeof(*channel));
-    *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&snapshot->arena, rows.channel.id)},
+    struct changed_channel *channel = arena_alloc(&backup->arena, sizeof(*channel));
+    *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&backup->arena, rows.channel.id)},
                                         .appended = {first, rows.row->last_seq}};
-    *snapshot->last_changed = channel;
-    snapshot->last_changed = &channel->next;
-    map_put(snapshot->by_name, name_key_of(rows.channel, &space), channel);
+    *backup->last_changed = channel;
+    backup->last_changed = &channel->next;
+    map_put(backup->by_name, name_key_of(rows.channel, &space), channel);
     return OK;
 }
 
-static enum err close_ahead(struct msg_snapshot *snapshot)
+static enum err close_ahead(struct msg_backup *backup)
 {
-    enum err err = store_raw_done(snapshot->ahead);
-    snapshot->ahead = NULL;
+    enum err err = store_raw_done(backup->ahead);
+    backup->ahead = NULL;
     return err;
 }
 
 /* Steps over the messages of the next channel, and keeps the last one in last_key and last_value. Returns false if
  * the channel has too many messages for that, or after an error. */
-static bool pass_messages(struct msg_snapshot *snapshot, struct channel_rows rows)
+static bool pass_messages(struct msg_backup *backup, struct channel_rows rows)
 {
     bool has_row = true;
 
     /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. */
-    if (snapshot->ahead == NULL) {
-        store_message_key(rows.slot, rows.channel, rows.row->last_seq, &snapshot->last_key);
-        const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&snapshot->last_key)};
-        snapshot->ahead = store_raw_open(rows.store, rows.snapshot, &range);
-        has_row = store_raw_next(snapshot->ahead);
+    if (backup->ahead == NULL) {
+        store_message_key(rows.slot, rows.channel, rows.row->last_seq, &backup->last_key);
+        const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&backup->last_key)};
+        backup->ahead = store_raw_open(rows.store, rows.snapshot, &range);
+        has_row = store_raw_next(backup->ahead);
     }
 
-    buf_clear(&snapshot->last_key);
+    buf_clear(&backup->last_key);
     for (uint32_t steps = 0; has_row && steps < STEPS_PER_SEARCH; steps++) {
         struct channel channel;
         uint64_t seq;
-        if (!store_message_key_parse(store_raw_key(snapshot->ahead), &channel, &seq))
+        if (!store_message_key_parse(store_raw_key(backup->ahead), &channel, &seq))
             break;
         if (!channel_is_equal(channel, rows.channel))
             return true;
 
-        buf_clear(&snapshot->last_key);
-        buf_clear(&snapshot->last_value);
-        buf_append_bytes(&snapshot->last_key, store_raw_key(snapshot->ahead));
-        buf_append_bytes(&snapshot->last_value, store_raw_value(snapshot->ahead));
-        has_row = store_raw_next(snapshot->ahead);
+        buf_clear(&backup->last_key);
+        buf_clear(&backup->last_value);
+        buf_append_bytes(&backup->last_key, store_raw_key(backup->ahead));
+        buf_append_bytes(&backup->last_value, store_raw_value(backup->ahead));
+        has_row = store_raw_next(backup->ahead);
     }
 
     /* The loop has ended without reaching another channel. That is a success only if the slot has no more messages. */
-    return close_ahead(snapshot) == OK && !has_row;
+    return close_ahead(backup) == OK && !has_row;
 }
 
 /* Like rows_find_newest, but must be called for the channels in the order of their keys. Most channels are short,
  * and one iterator passes them much faster than a search in each. */
-static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows rows, struct found_message *ret)
+static enum err find_newest(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
 {
     struct store_row last;
-    if (!pass_messages(snapshot, rows))
-        return rows_find_newest(rows, &snapshot->source->value, ret);
-    if (snapshot->last_key.len == 0)
+    if (!pass_messages(backup, rows))
+        return rows_find_newest(rows, &backup->source->value, ret);
+    if (backup->last_key.len == 0)
         return ERR_NOT_FOUND;
 
     enum err err =
-        store_row_decode(STORE_MESSAGES, buf_bytes(&snapshot->last_key), buf_bytes(&snapshot->last_value), NULL, &last);
+        store_row_decode(STORE_MESSAGES, buf_bytes(&backup->last_key), buf_bytes(&backup->last_value), NULL, &last);
     if (err != OK)
         return err;
     *ret = (struct found_message){last.number, last.message.message_id, last.message.timestamp_ms, last.message.totals};
@@ -374,15 +373,15 @@ static enum err find_newest(struct msg_snapshot *snapshot, struct channel_rows r
 }
 
 /* Adds a channel row to the chunk, with the seq, the time and the totals of the channel's last message. */
-static enum err add_channel(struct msg_snapshot *snapshot, const struct store_row *stored, struct why *why)
+static enum err add_channel(struct msg_backup *backup, const struct store_row *stored, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
+    struct msg_source *source = backup->source;
     struct store_row row = *stored;
     const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
 
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
-    enum err err = find_newest(snapshot, rows, &last);
+    enum err err = find_newest(backup, rows, &last);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "messages", why);
     if (err == OK) {
@@ -392,13 +391,13 @@ static enum err add_channel(struct msg_snapshot *snapshot, const struct store_ro
         last_index = message_id_log_index(last.message_id);
     }
 
-    if (!source_add_row(&snapshot->writer, &row))
+    if (!source_add_row(&backup->writer, &row))
         return OK;
-    if (snapshot->since != 0)
-        return note_channel(snapshot, rows, last_index, why);
+    if (backup->since != 0)
+        return note_channel(backup, rows, last_index, why);
 
     /* count_rows will add the hash of the row as it is sent, but the slot's digest has that of the stored row. */
-    snapshot->digest = hash128_add(snapshot->digest, hash128_sub(row_hash(stored), row_hash(&row)));
+    backup->digest = hash128_add(backup->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
 }
 
@@ -407,19 +406,19 @@ static enum err add_channel(struct msg_snapshot *snapshot, const struct store_ro
 /* Whether a differential backup has this dedup row. It leaves the row out if it leaves out its message: an older
  * source has both or neither. The row of a deleted or edited message stays, so that a retry does not store the old
  * text again, whichever other sources a restore has. */
-static bool has_dedup_row(const struct msg_snapshot *snapshot, const struct store_row *row)
+static bool has_dedup_row(const struct msg_backup *backup, const struct store_row *row)
 {
-    if (row->dedup.log_index > snapshot->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
+    if (row->dedup.log_index > backup->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
         return true;
-    const struct changed_channel *channel = find_changed(snapshot, row->channel);
+    const struct changed_channel *channel = find_changed(backup, row->channel);
     return channel != NULL &&
            (ranges_has(&channel->deleted, row->dedup.seq) || ranges_has(&channel->edited, row->dedup.seq));
 }
 
 /* Notes a deleted range or an edit. It does no harm to note a row twice. */
-static void note_change(struct msg_snapshot *snapshot, const struct snapshot_row *row)
+static void note_change(struct msg_backup *backup, const struct backup_row *row)
 {
-    struct changed_channel *channel = find_changed(snapshot, row->is.channel);
+    struct changed_channel *channel = find_changed(backup, row->is.channel);
     uint64_t seq = row->is.number;
     if (channel == NULL) /* the pseudonym of a forgotten channel */
         return;
@@ -430,15 +429,15 @@ static void note_change(struct msg_snapshot *snapshot, const struct snapshot_row
     }
 
     ranges_add(&channel->edited, seq, seq);
-    if (row->is.message.edit.log_index > snapshot->since)
+    if (row->is.message.edit.log_index > backup->since)
         ranges_add(&channel->to_send, seq, seq);
 }
 
 /* Adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the seq in the cursor. */
-static enum err add_range(struct msg_snapshot *snapshot, struct channel channel, struct range seqs, struct why *why)
+static enum err add_range(struct msg_backup *backup, struct channel channel, struct range seqs, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    struct chunk_writer *writer = &snapshot->writer;
+    struct msg_source *source = backup->source;
+    struct chunk_writer *writer = &backup->writer;
     struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel,
                                                   MAX(seqs.start, writer->at.number + 1), seqs.end, false);
     while (store_iter_next(iter)) {
@@ -447,8 +446,7 @@ static enum err add_range(struct msg_snapshot *snapshot, struct channel channel,
                                       .channel = channel,
                                       .number = store_iter_seq(iter),
                                       .message = *store_iter_message(iter)};
-        assert_in_tests(MAX(message_id_log_index(row.message.message_id), row.message.edit.log_index) >
-                        snapshot->since);
+        assert_in_tests(MAX(message_id_log_index(row.message.message_id), row.message.edit.log_index) > backup->since);
         if (!source_add_row(writer, &row))
             break;
         writer->at.number = row.number;
@@ -459,21 +457,21 @@ static enum err add_range(struct msg_snapshot *snapshot, struct channel channel,
 }
 
 /* Adds the messages of a differential backup to the chunk, until it is full. */
-static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *why)
+static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 {
-    assert(snapshot->since != 0);
-    for (; snapshot->sending != NULL; snapshot->sending = snapshot->sending->next) {
-        struct changed_channel *channel = snapshot->sending;
+    assert(backup->since != 0);
+    for (; backup->sending != NULL; backup->sending = backup->sending->next) {
+        struct changed_channel *channel = backup->sending;
         if (channel->appended.start != 0)
             ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
-        for (; snapshot->sending_range < channel->to_send.count; snapshot->sending_range++) {
-            enum err err = add_range(snapshot, channel->name, channel->to_send.items[snapshot->sending_range], why);
-            if (err != OK || snapshot->writer.is_full)
+        for (; backup->sending_range < channel->to_send.count; backup->sending_range++) {
+            enum err err = add_range(backup, channel->name, channel->to_send.items[backup->sending_range], why);
+            if (err != OK || backup->writer.is_full)
                 return err;
         }
 
-        snapshot->sending_range = 0;
-        snapshot->writer.at.number = 0;
+        backup->sending_range = 0;
+        backup->writer.at.number = 0;
     }
     return OK;
 }
@@ -481,46 +479,46 @@ static enum err add_changed_messages(struct msg_snapshot *snapshot, struct why *
 /* ---- sections -------------------------------------------------------------------------------------- */
 
 /* Adds a stored row of the catalog to the chunk, unless the backup leaves it out or the chunk is full. */
-static enum err add_row(struct msg_snapshot *snapshot, struct chunk_row raw, struct why *why)
+static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct why *why)
 {
-    enum section section = snapshot->section;
-    struct snapshot_row row;
+    enum section section = backup->section;
+    struct backup_row row;
     bool is_kept = true;
 
     /* Most rows are copied without decoding. But a differential backup must look at all except the user rows. */
-    bool is_examined = snapshot->since != 0 && section != SECTION_USERS;
+    bool is_examined = backup->since != 0 && section != SECTION_USERS;
     if (section == SECTION_CHANNELS || is_examined) {
         row.raw = raw;
-        enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
+        enum err err = backup_row_decode(&row, backup->source->slot, &backup->ranges, why);
         if (err != OK)
             return err;
         if (section == SECTION_CHANNELS)
-            return add_channel(snapshot, &row.is, why);
+            return add_channel(backup, &row.is, why);
         if (section == SECTION_RECORDS)
-            is_kept = has_record(snapshot, &row.is.record);
+            is_kept = has_record(backup, &row.is.record);
         else if (section == SECTION_DEDUP)
-            is_kept = has_dedup_row(snapshot, &row.is);
+            is_kept = has_dedup_row(backup, &row.is);
         else
-            note_change(snapshot, &row);
+            note_change(backup, &row);
     }
 
-    assert(is_kept || snapshot->since != 0); /* a full backup has all rows */
+    assert(is_kept || backup->since != 0); /* a full backup has all rows */
     if (is_kept)
-        (void)source_add(&snapshot->writer, (enum store_family)raw.family, raw.key, raw.value);
+        (void)source_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value);
     return OK;
 }
 
 /* Adds the next rows of a family to the chunk, until it is full. Continues after the key in the cursor. */
-static enum err add_family(struct msg_snapshot *snapshot, enum store_family family, struct why *why)
+static enum err add_family(struct msg_backup *backup, enum store_family family, struct why *why)
 {
-    struct msg_source *source = snapshot->source;
-    struct chunk_writer *writer = &snapshot->writer;
+    struct msg_source *source = backup->source;
+    struct chunk_writer *writer = &backup->writer;
     const struct store_raw_range range = {family, source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
 
     enum err err = OK;
     for (uint32_t scanned = 1; !writer->is_full && store_raw_next(raw); scanned++) {
-        err = add_row(snapshot, (struct chunk_row){(uint8_t)family, store_raw_key(raw), store_raw_value(raw)}, why);
+        err = add_row(backup, (struct chunk_row){(uint8_t)family, store_raw_key(raw), store_raw_value(raw)}, why);
         if (err != OK || writer->is_full)
             break;
 
@@ -529,7 +527,7 @@ static enum err add_family(struct msg_snapshot *snapshot, enum store_family fami
         writer->is_full = scanned == SCANNED_MAX;
     }
 
-    (void)close_ahead(snapshot); /* it is at a row, so it has had no error */
+    (void)close_ahead(backup); /* it is at a row, so it has had no error */
     enum err done = store_raw_done(raw);
     if (err == OK && done != OK)
         return source_fault(source, done, "rows", why);
@@ -537,74 +535,74 @@ static enum err add_family(struct msg_snapshot *snapshot, enum store_family fami
 }
 
 /* Adds rows of the current section, until it ends or the chunk is full. */
-static enum err add_section(struct msg_snapshot *snapshot, struct why *why)
+static enum err add_section(struct msg_backup *backup, struct why *why)
 {
     static const enum store_family families[SECTIONS] = {
         [SECTION_CHANNELS] = STORE_CHANNELS, [SECTION_DELETED] = STORE_DELETED, [SECTION_RECORDS] = STORE_DELETE_LOG,
         [SECTION_EDITS] = STORE_INDEXES,     [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
 
-    if (snapshot->section == SECTION_VALUES)
-        return source_add_values(&snapshot->writer, why);
-    if (snapshot->section == SECTION_JOBS)
-        return add_jobs(snapshot, why);
-    if (snapshot->section != SECTION_MESSAGES)
-        return add_family(snapshot, families[snapshot->section], why);
-    return snapshot->since == 0 ? source_add_messages(&snapshot->writer, why) : add_changed_messages(snapshot, why);
+    if (backup->section == SECTION_VALUES)
+        return source_add_values(&backup->writer, why);
+    if (backup->section == SECTION_JOBS)
+        return add_jobs(backup, why);
+    if (backup->section != SECTION_MESSAGES)
+        return add_family(backup, families[backup->section], why);
+    return backup->since == 0 ? source_add_messages(&backup->writer, why) : add_changed_messages(backup, why);
 }
 
 /* Adds the rows of the chunk to the counts, and for a full backup to the digest. */
-static enum err count_rows(struct msg_snapshot *snapshot, struct why *why)
+static enum err count_rows(struct msg_backup *backup, struct why *why)
 {
-    struct reader reader = reader_of(buf_bytes(&snapshot->chunk.rows));
-    struct snapshot_row row;
+    struct reader reader = reader_of(buf_bytes(&backup->chunk.rows));
+    struct backup_row row;
     while (chunk_row_next(&reader, &row.raw)) {
-        snapshot_row_count(&row.raw, &snapshot->info.counts);
-        if (snapshot->since != 0)
+        backup_row_count(&row.raw, &backup->info.counts);
+        if (backup->since != 0)
             continue;
 
-        enum err err = snapshot_row_decode(&row, snapshot->source->slot, &snapshot->ranges, why);
+        enum err err = backup_row_decode(&row, backup->source->slot, &backup->ranges, why);
         if (err != OK)
             return err;
         if (!row.is_edit)
-            snapshot->digest = hash128_add(snapshot->digest, row_hash(&row.is));
+            backup->digest = hash128_add(backup->digest, row_hash(&row.is));
     }
     return OK;
 }
 
-enum err msg_snapshot_next(struct msg_snapshot *snapshot, struct bytes *ret_rows, bool *ret_is_last, struct why *why)
+enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool *ret_is_last, struct why *why)
 {
-    struct chunk_writer *writer = &snapshot->writer;
-    buf_clear(&snapshot->chunk.rows);
-    snapshot->chunk.head.rows.count = 0;
+    struct chunk_writer *writer = &backup->writer;
+    buf_clear(&backup->chunk.rows);
+    backup->chunk.head.rows.count = 0;
     writer->is_full = false;
 
-    while (snapshot->section < SECTIONS) {
-        enum err err = add_section(snapshot, why);
+    while (backup->section < SECTIONS) {
+        enum err err = add_section(backup, why);
         if (err != OK)
             return err;
         if (writer->is_full)
             break;
 
         /* The section is complete. Move the cursor to the start of the next one. */
-        snapshot->section++;
-        snapshot->sending = snapshot->changed;
+        backup->section++;
+        backup->sending = backup->changed;
         writer->at.number = 0;
         writer->at.key_len = 0;
-        if (snapshot->section == SECTION_USERS && snapshot->since != 0)
-            skip_to_user_rows(snapshot);
+        if (backup->section == SECTION_USERS && backup->since != 0)
+            skip_to_user_rows(backup);
     }
-    assert(snapshot->ahead == NULL); /* no iterator stays open between two calls */
+    assert(backup->ahead == NULL); /* no iterator stays open between two calls */
 
-    enum err err = count_rows(snapshot, why);
+    enum err err = count_rows(backup, why);
     if (err != OK)
         return err;
 
-    *ret_rows = buf_bytes(&snapshot->chunk.rows);
-    *ret_is_last = snapshot->section == SECTIONS;
+    *ret_rows = buf_bytes(&backup->chunk.rows);
+    *ret_is_last = backup->section == SECTIONS;
 
     /* A damaged replica must not produce a backup that looks valid. */
-    bool has_all_rows = *ret_is_last && snapshot->since == 0;
-    if (has_all_rows && !hash128_is_equal(snapshot->digest, snapshot->source->applied.digest))
-        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", snapshot->source->slot);
+    bool has_all_rows = *ret_is_last && backup->since == 0;
+    if (has_all_rows && !hash128_is_equal(backup->digest, backup->source->applied.digest))
+        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", backup->source->slot);
     return OK;
 }

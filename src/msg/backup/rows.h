@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Private header of src/msg/snapshot: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
- * call a function that needs a database, because lethectl links them. Thread: as msg/snapshot.h.
+ * Private header of src/msg/backup: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
+ * call a function that needs a database, because lethectl links them. Thread: as msg/backup.h.
  */
-#ifndef MSG_SNAPSHOT_ROWS_H
-#define MSG_SNAPSHOT_ROWS_H
+#ifndef MSG_BACKUP_ROWS_H
+#define MSG_BACKUP_ROWS_H
 
 #include "base/map.h"
 #include "msg/apply/state.h"
-#include "msg/snapshot.h"
+#include "msg/backup.h"
 #include "store/raw.h"
 #include "wire/chunk.h"
 
 /* ---- rows.c ---------------------------------------------------------------------------------------- */
 
 /* A row of a backup, both encoded and decoded. */
-struct snapshot_row {
+struct backup_row {
     struct chunk_row raw;
     struct store_row is; /* decoded */
     /* The row is of the index of edited messages. `is` is then a message with only its key and `edit`. */
@@ -26,8 +26,8 @@ struct snapshot_row {
 };
 
 /* Decodes row->raw. `ranges` provides the memory of a delete record. Errors: as store_row_decode */
-MUST_USE enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf *ranges, struct why *why);
-void snapshot_row_count(const struct chunk_row *raw, struct snapshot_counts *counts);
+MUST_USE enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ranges, struct why *why);
+void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts);
 
 /* The key of a channel in a map. */
 struct name_key {
@@ -45,9 +45,9 @@ uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
 struct hash128 row_hash(const struct store_row *row);
 /* Whether a differential backup since this log index leaves out any jobs. If the floor has passed that index, the
  * backup has all jobs. An older source could otherwise supply a job that has changed and then expired. */
-bool snapshot_leaves_out_jobs(uint64_t since, struct floor floor);
+bool backup_leaves_out_jobs(uint64_t since, struct floor floor);
 /* Whether a backup that leaves out jobs has this one. */
-bool snapshot_has_job(uint64_t since, const struct row_delete_job *job);
+bool backup_has_job(uint64_t since, const struct row_delete_job *job);
 
 /* ---- catalog.c ------------------------------------------------------------------------------------- */
 
@@ -75,9 +75,9 @@ struct listed_channel {
 
 /* The catalog of one source in memory: which channels and messages exist, and in which versions. */
 struct msg_catalog {
-    struct snapshot_scope scope;
+    struct backup_scope scope;
     bool is_complete; /* the messages have begun */
-    struct snapshot_counts counts;
+    struct backup_counts counts;
     struct listed_channel *channels;
     struct listed_channel *found; /* the last result of catalog_find */
     struct map *by_name;          /* owned; name_key_of -> struct listed_channel */
@@ -86,7 +86,7 @@ struct msg_catalog {
     struct buf key, ranges;       /* owned. key: of the last row. ranges: memory for a decoded delete record */
 };
 
-typedef enum err row_visitor(void *arg, const struct snapshot_row *row, struct why *why);
+typedef enum err row_visitor(void *arg, const struct backup_row *row, struct why *why);
 /* As msg_catalog_add, but also calls visit for each valid row, until it returns an error. */
 MUST_USE enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg,
                                 struct why *why);

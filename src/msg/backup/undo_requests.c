@@ -15,7 +15,7 @@
  * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone. */
 #include <stdlib.h>
 
-#include "msg/snapshot/undoing.h"
+#include "msg/backup/undoing.h"
 
 /* ---- claims ---------------------------------------------------------------------------------------- */
 

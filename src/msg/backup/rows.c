@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs. */
-#include "msg/snapshot/rows.h"
+#include "msg/backup/rows.h"
 
 #include <string.h>
 
-enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf *ranges, struct why *why)
+enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ranges, struct why *why)
 {
     const struct chunk_row *raw = &row->raw;
     enum err err;
@@ -22,7 +22,7 @@ enum err snapshot_row_decode(struct snapshot_row *row, uint32_t slot, struct buf
     return OK;
 }
 
-void snapshot_row_count(const struct chunk_row *raw, struct snapshot_counts *counts)
+void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts)
 {
     counts->messages += raw->family == STORE_MESSAGES;
     counts->channels += raw->family == STORE_CHANNELS;

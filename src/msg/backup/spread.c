@@ -9,7 +9,7 @@
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
-#include "msg/snapshot.h"
+#include "msg/backup.h"
 #include "store/jobs.h"
 
 /* What all slots together know about one job. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `backup` and `backup record`. snapshot/snapshot.h describes the format of a backup.
+/* The commands `backup` and `backup record`. backup/backup.h describes the format of a backup.
  *
  * A backup is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
@@ -33,12 +33,12 @@ struct download {
     struct ctl *ctl;
     struct client *client; /* owned; has the given servers, and then the announced ones */
     size_t nodes_count;
-    const json_t *base;                 /* borrowed; the manifest of the full backup. NULL: this is a full backup */
-    json_t *indexes;                    /* owned; the log index of each finished slot */
-    const char *identity;               /* identity of the cluster; borrowed */
-    struct file_output output;          /* used only with --file */
-    struct snapshot_reader *reader;     /* owned; validates each frame before it is written */
-    const struct snapshot_state *state; /* borrowed from the reader */
+    const json_t *base;               /* borrowed; the manifest of the full backup. NULL: this is a full backup */
+    json_t *indexes;                  /* owned; the log index of each finished slot */
+    const char *identity;             /* identity of the cluster; borrowed */
+    struct file_output output;        /* used only with --file */
+    struct backup_reader *reader;     /* owned; validates each frame before it is written */
+    const struct backup_state *state; /* borrowed from the reader */
     struct client_line progress;
     uint64_t began_ms;
     uint32_t slot_count;
@@ -48,14 +48,14 @@ struct download {
 };
 
 /* Returns whether a backup with this head was made by the cluster whose id in /v1/cluster is `identity`. */
-static bool is_of_cluster(const struct snapshot_head *head, const char *identity)
+static bool is_of_cluster(const struct backup_head *head, const char *identity)
 {
     return identity[0] != '\0' && strncmp(cluster_identity_text(&head->cluster).text, identity, strlen(identity)) == 0;
 }
 
 static void show_progress(struct download *download)
 {
-    const struct snapshot_state *state = download->state;
+    const struct backup_state *state = download->state;
     char size[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
     if (clock_mono_ms() - download->began_ms < SILENT_MS)
@@ -81,19 +81,19 @@ static int write_frame(struct download *download, struct bytes frame)
 static bool on_data(struct bytes data, void *arg)
 {
     struct download *download = arg;
-    struct snapshot_frame frame;
-    snapshot_feed(download->reader, data);
+    struct backup_frame frame;
+    backup_feed(download->reader, data);
 
-    while (download->code == CTL_OK && snapshot_next(download->reader, &frame, &download->fault) == OK) {
-        if (frame.kind == SNAPSHOT_NO_FRAME)
+    while (download->code == CTL_OK && backup_next(download->reader, &frame, &download->fault) == OK) {
+        if (frame.kind == BACKUP_NO_FRAME)
             return true;
 
-        if (frame.kind == SNAPSHOT_BEGIN && !is_of_cluster(&download->state->head, download->identity))
+        if (frame.kind == BACKUP_BEGIN && !is_of_cluster(&download->state->head, download->identity))
             download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
             download->code = write_frame(download, frame.encoded);
 
-        if (frame.kind == SNAPSHOT_END)
+        if (frame.kind == BACKUP_END)
             json_array_append_new(download->indexes, jtree_u64(download->state->head.index));
         show_progress(download);
     }
@@ -145,7 +145,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
         download->failures[server]++;
 
     /* The rest of a broken stream must not be taken for the start of the next one. */
-    snapshot_discard(download->reader);
+    backup_discard(download->reader);
     client_reply_done(&reply);
     buf_done(&problem);
     *ret_is_refused = is_refused;
@@ -229,9 +229,9 @@ static bool is_regular_file(const char *path)
 }
 
 /* Reads the head of the backup that a new file at path would replace. ret->slot_count is 0 if there is none. */
-static int read_replaced(const char *path, struct snapshot_head *ret)
+static int read_replaced(const char *path, struct backup_head *ret)
 {
-    *ret = (struct snapshot_head){0};
+    *ret = (struct backup_head){0};
     if (!is_regular_file(path))
         return CTL_OK;
 
@@ -239,11 +239,11 @@ static int read_replaced(const char *path, struct snapshot_head *ret)
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
 
-    struct snapshot_reader *reader = snapshot_reader_new();
-    struct snapshot_frame frame;
-    if (snapshot_read(reader, fd, &frame, NULL) == OK)
-        *ret = snapshot_reader_state(reader)->head;
-    snapshot_reader_free(reader);
+    struct backup_reader *reader = backup_reader_new();
+    struct backup_frame frame;
+    if (backup_read(reader, fd, &frame, NULL) == OK)
+        *ret = backup_reader_state(reader)->head;
+    backup_reader_free(reader);
     close(fd);
     return CTL_OK;
 }
@@ -253,7 +253,7 @@ static int read_replaced(const char *path, struct snapshot_head *ret)
  * backup of the old cluster. *ret_known_ms gets the time of the backup at path, or 0 if there is none. */
 static int check_replaced(const struct download *download, const char *path, uint64_t *ret_known_ms)
 {
-    struct snapshot_head head;
+    struct backup_head head;
     int code = read_replaced(path, &head);
     *ret_known_ms = head.known_ms;
     if (code != CTL_OK || head.slot_count == 0)
@@ -281,7 +281,7 @@ static int check_not_overtaken(const struct download *download, const char *path
 /* Refuses to overwrite a backup with a manifest. */
 static int check_manifest_path(const char *path)
 {
-    struct snapshot_head head;
+    struct backup_head head;
     int code = read_replaced(path, &head);
     if (code == CTL_OK && head.slot_count > 0)
         return ctl_fail(CTL_REFUSED, "'%s' is a %s backup, and a restore may need it: give --manifest another file",
@@ -294,7 +294,7 @@ static int fetch_all(struct download *download)
 {
     int code = CTL_OK;
     client_line_start(&download->progress, download->ctl->flags.is_quiet);
-    while (code == CTL_OK && !snapshot_is_complete(download->reader))
+    while (code == CTL_OK && !backup_is_complete(download->reader))
         code = fetch_slot(download);
     client_line_end(&download->progress);
     return code;
@@ -449,14 +449,14 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
 
     connect_to_all(&download, json_object_get(cluster, "nodes"));
     download.indexes = json_array();
-    download.reader = snapshot_reader_new();
-    download.state = snapshot_reader_state(download.reader);
+    download.reader = backup_reader_new();
+    download.state = backup_reader_state(download.reader);
 
     int code = write_files(&download);
     if (code == CTL_OK)
         record_if_saved(&download);
 
-    snapshot_reader_free(download.reader);
+    backup_reader_free(download.reader);
     json_decref(download.indexes);
     client_free(download.client);
     return code;

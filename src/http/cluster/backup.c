@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/admin/backup streams a full or differential backup (snapshot/snapshot.h) from this node's store.
+/* GET /v1/admin/backup streams a full or differential backup (backup/backup.h) from this node's store.
  *
  * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
  * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
@@ -10,8 +10,8 @@
 #include "http/cluster/handlers.h"
 #include "http/request/access.h"
 #include "http/request/reply.h"
-#include "msg/snapshot.h"
-#include "snapshot/snapshot.h"
+#include "msg/backup.h"
+#include "backup/backup.h"
 #include "sys/clock.h"
 #include "sys/log.h"
 
@@ -25,17 +25,17 @@ enum stage {
 
 struct stream {
     enum stage stage;
-    struct snapshot_head head; /* of the current slot */
+    struct backup_head head; /* of the current slot */
     uint32_t end_slot;
-    struct snapshot_writer *writer; /* owned */
-    struct msg_snapshot *rows;      /* owned; NULL: no slot is open */
+    struct backup_writer *writer; /* owned */
+    struct msg_backup *rows;      /* owned; NULL: no slot is open */
 };
 
 static void stream_done(struct request *req)
 {
     struct stream *stream = req->state;
-    msg_snapshot_close(stream->rows);
-    snapshot_writer_free(stream->writer);
+    msg_backup_close(stream->rows);
+    backup_writer_free(stream->writer);
 }
 
 /* Starts the linearizable read of the current slot. next is NULL once the reply is a stream. */
@@ -54,7 +54,7 @@ static enum err open_slot(struct request *req, struct stream *stream, struct why
     if (req->call.err != OK)
         return why_set(why, req->call.err, "%s", req->call.why.text);
     stream->stage = STAGE_BEGIN;
-    return node_open_snapshot(http_node(req->http), &stream->head, &stream->rows, why);
+    return node_open_backup(http_node(req->http), &stream->head, &stream->rows, why);
 }
 
 /* Writes the next rows of the open slot. After the last row, closes the slot and moves on to the next. */
@@ -62,14 +62,14 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
 {
     struct bytes rows;
     bool is_last;
-    enum err err = node_read_snapshot(http_node(req->http), stream->head.slot, stream->rows, &rows, &is_last, why);
+    enum err err = node_read_backup(http_node(req->http), stream->head.slot, stream->rows, &rows, &is_last, why);
     if (err == OK && rows.len > 0)
-        snapshot_write_rows(stream->writer, rows, &req->out);
+        backup_write_rows(stream->writer, rows, &req->out);
     if (err != OK || !is_last)
         return err;
 
-    snapshot_write_end(stream->writer, msg_snapshot_info(stream->rows)->counts, &req->out);
-    msg_snapshot_close(stream->rows);
+    backup_write_end(stream->writer, msg_backup_info(stream->rows)->counts, &req->out);
+    msg_backup_close(stream->rows);
     stream->rows = NULL;
     stream->head.slot++;
     stream->stage = STAGE_ASK;
@@ -98,7 +98,7 @@ static enum stream_next stream_more(struct request *req)
         err = open_slot(req, stream, &why);
         break;
     case STAGE_BEGIN:
-        snapshot_write_begin(stream->writer, &stream->head, &req->out);
+        backup_write_begin(stream->writer, &stream->head, &req->out);
         stream->stage = STAGE_ROWS;
         break;
     case STAGE_ROWS:
@@ -111,9 +111,9 @@ static enum stream_next stream_more(struct request *req)
     /* The status 200 is already sent, so the error goes into the backup itself, and the next call cuts the
      * connection. */
     if (err != OK) {
-        log_every(100, LOG_LEVEL_WARN, "http", "a snapshot failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
+        log_every(100, LOG_LEVEL_WARN, "http", "a backup failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
                   stream->head.slot, err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
-        snapshot_write_failure(stream->writer, why.text, &req->out);
+        backup_write_failure(stream->writer, why.text, &req->out);
         stream->stage = STAGE_FAILED;
     }
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
@@ -133,7 +133,7 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    stream->writer = snapshot_writer_new();
+    stream->writer = backup_writer_new();
     req->on_end = stream_done;
     request_stream(req, MEDIA_RAW, stream_more, stream);
 }
@@ -155,7 +155,7 @@ static enum err check_holds_all(struct node *node, struct why *why)
                    held, count);
 }
 
-void snapshot_run(struct request *req)
+void backup_run(struct request *req)
 {
     struct node *node = http_node(req->http);
     struct stream *stream = req->state = arena_zero(&req->arena, sizeof(*stream));

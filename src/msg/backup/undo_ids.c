@@ -7,7 +7,7 @@
  *
  * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job
  * would run again. */
-#include "msg/snapshot/undoing.h"
+#include "msg/backup/undoing.h"
 
 static struct job_source source_of(const struct msg_merge *merge, struct arena *arena)
 {

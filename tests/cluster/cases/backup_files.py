@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots and restores as an operator meets them, on one node: curl, a reader that stalls, files that are replaced,
+"""Backups and restores as an operator meets them, on one node: curl, a reader that stalls, files that are replaced,
 sources that are cut, damaged, foreign or unreadable, an interrupted restore, and the owners of the new files."""
 import base64
 import json
@@ -15,7 +15,7 @@ from tests.lib.programs import LETHECTL, LETHED
 from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, back_up_since, lethed, served
 
-TITLE = "snapshots with curl; bad sources; owners of a restored directory"
+TITLE = "backups with curl; bad sources; owners of a restored directory"
 CI_SECONDS = 0
 SECONDS = 40
 NOBODY = 65534
@@ -27,7 +27,7 @@ def stall(node):
         link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         link.connect(("127.0.0.1", node.port))
         link.sendall(b"GET /v1/admin/backup HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        expect(link.recv(12) == b"HTTP/1.1 200", "no snapshot")
+        expect(link.recv(12) == b"HTTP/1.1 200", "no backup")
         delete = served(node, "DELETE", "/v1/channels/2/room/messages/1?erase=1")
         wait_until(
             lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"],

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/snapshot: the state of a merge, which merge.c, channels.c and the undo share. A merge
+/* Private header of src/msg/backup: the state of a merge, which merge.c, channels.c and the undo share. A merge
  * builds a slot from several "sources": backups or data directories. The first source, the "decider", says what
- * exists. Thread: as msg/snapshot.h. */
-#ifndef MSG_SNAPSHOT_MERGING_H
-#define MSG_SNAPSHOT_MERGING_H
+ * exists. Thread: as msg/backup.h. */
+#ifndef MSG_BACKUP_MERGING_H
+#define MSG_BACKUP_MERGING_H
 
 #include "msg/apply/state.h"
-#include "msg/snapshot/rows.h"
+#include "msg/backup/rows.h"
 
 /* What a merge has written of a channel of the deciding source. */
 struct merged_channel {
@@ -66,11 +66,11 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot);
 void undo_free(struct undo *undo); /* NULL is allowed */
 /* Sets *ret to the channel into which a message of the current source returns, or to NULL if it does not. The deciding
  * source has no such message. */
-MUST_USE enum err undo_admit(struct msg_merge *merge, const struct snapshot_row *message, struct listed_channel **ret,
+MUST_USE enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, struct listed_channel **ret,
                              struct why *why);
 /* Call it after each source, when its rows are written. is_whole: it has had all its rows.
  * Errors: ERR_CONFLICT  as msg_merge_end_source */
-MUST_USE enum err undo_end_source(struct msg_merge *merge, struct snapshot_scope scope, bool is_whole, struct why *why);
+MUST_USE enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, bool is_whole, struct why *why);
 bool undo_needs_source(const struct undo *undo);
 /* Removes the undone records and jobs, writes the user rows of the messages that have returned, and reports the result.
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  as msg_merge_end */
