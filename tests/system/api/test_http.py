@@ -5,7 +5,7 @@ import re
 import socket
 import time
 
-from tests.lib import check, equal
+from tests.lib import Daemon, check, equal
 
 from .lib import Client, raw
 
@@ -51,6 +51,18 @@ def test_a_reply_for_a_channel_names_its_leader(daemon):
         check("lethe-leader" not in client.ask("GET", target, expect=200).headers, target)
     for target in ("/v1/channels/2/%00", "/v1/channels/x/hinted", "/v1/slots/9999"):
         check("lethe-leader" not in client.ask("OPTIONS", target, expect=204).headers, target)
+
+
+def test_head_of_a_backup_with_a_long_target(_daemon):
+    """The reply to HEAD is no stream, so the server frees the memory of a large request before the reply is sent. The
+    allocator is told to overwrite what is freed."""
+    with Daemon(wrapper=["env", "MALLOC_CONF=junk:true,tcache:false", "MALLOC_PERTURB_=165"]) as daemon:
+        target = b"http://" + b"h" * 17000 + b"/v1/admin/backup"
+        with socket.create_connection(("127.0.0.1", daemon.port), timeout=60) as connection:
+            connection.sendall(b"HEAD " + target + b" HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+            reply = connection.makefile("rb").read()
+        check(reply.startswith(b"HTTP/1.1 200"), reply)
+        Client(daemon).ask("GET", "/livez", expect=200)
 
 
 def test_methods(daemon):

@@ -138,8 +138,17 @@ static void free_kept(struct exchange *ex)
     ex->kept_bytes = 0;
 }
 
+/* Lets the handler free what its state owns. That state is in the arena, so call this before the arena is freed. */
+static void end_handler(struct exchange *ex)
+{
+    if (ex->req.on_end != NULL)
+        ex->req.on_end(&ex->req);
+    ex->req.on_end = NULL;
+}
+
 void exchange_forget(struct exchange *ex)
 {
+    end_handler(ex);
     buf_clear(&ex->body_buf);
     shrink(&ex->body_buf);
     arena_done(&ex->part);
@@ -182,9 +191,7 @@ bool exchange_count_reader(struct exchange *ex)
 
 void exchange_end(struct exchange *ex)
 {
-    if (ex->req.on_end != NULL)
-        ex->req.on_end(&ex->req);
-    ex->req.on_end = NULL;
+    end_handler(ex);
 
     shrink(&ex->body_buf);
     shrink(&ex->req.out);
