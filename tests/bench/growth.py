@@ -23,15 +23,12 @@ import glob
 import json
 import math
 import os
-import random
 import signal
 import statistics
 import sys
 import time
-import types
 
 from tests import lib
-from tests.lib import members
 
 from .nodes import Nodes, add_cost, latency, machine, sentences
 
@@ -129,16 +126,6 @@ def messages(run):
             }
 
 
-def add_nodes(cluster, count):
-    context = types.SimpleNamespace(directory=cluster.directory, clusters=[cluster], random=random)
-    while len(cluster.nodes) < count:
-        node = members.make_joiner(context, cluster, len(cluster.nodes) + 1)
-        node.arguments += cluster.node(1).arguments[2:]
-        members.add(context, cluster, node)
-    members.wait_done(cluster.nodes, 1800)
-    cluster.wait_spread()
-
-
 def busiest_cost_us(run, cluster, *flags):
     """The CPU time of the busiest node for one request of a chat, while all nodes have more than they can do."""
 
@@ -171,15 +158,16 @@ def nodes(run):
     """Yields the cost of each kind of request, and how many more of them the cluster can serve than three nodes whose
     clients ask any node."""
     stored = 50000 if run.quick else 500000
-    with Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB") as cluster:
-        cluster.chat(*ROOMS, "-c", 4, "-b", 1000, "-n", stored // 1000)
-        base_us = {}
-        for count in (3, 5, 9):
-            add_nodes(cluster, count)
+    base_us = {}
+    for count in (3, 5, 9):
+        with Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB", count=count) as cluster:
+            cluster.wait_spread()
+            cluster.chat(*ROOMS, "-c", 4, "-b", 1000, "-n", stored // 1000)
+
             row = {}
             for target, hints in (("any", ["--no-hints"]), ("leader", [])):
-                # Sends go to new rooms, so that each page has the same messages at each size.
-                sends = ["--prefix", f"{target}-{count}-"]
+                # Sends go to new rooms, so that each page has the same messages.
+                sends = ["--prefix", f"{target}-"]
                 pages = ["--prefix", "room-", "--stored", stored, "--mix", "recent=100"]
                 for kind, flags in (("send", sends), ("page", pages)):
                     cost_us = busiest_cost_us(run, cluster, *hints, *flags)

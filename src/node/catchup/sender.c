@@ -409,7 +409,7 @@ static void open_done(struct node_background_job *job)
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms;
 
-    /* If sender_order has not asked for the full install, the core has, because a delta has failed at the peer. */
+    /* If sender_order has not asked for the full install, the core has, as after a failed delta. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_ours = catchup->ordered_peer == session->peer;
