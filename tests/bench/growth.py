@@ -322,8 +322,8 @@ def sizing_lines(bytes_each):
             " their"
         ),
         (
-            "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots, and names what"
-            " the row above does not meet."
+            "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots. It names the"
+            " limit that is reached since the row above."
         ),
         "",
         (
@@ -398,8 +398,9 @@ pages of three, if each
 request goes to the leader of its channel. The clients for Python and TypeScript \
 [do that by themselves](reference/api.md#choose-a-node)
 when you give them the addresses of all nodes. With curl or behind a proxy, most requests are forwarded, and nine nodes
-serve {send_any:.1f} times the sends and {page_any:.1f} times the pages. More nodes do not speed up a single channel, \
-which has one leader.
+serve {send_any:.1f} times the sends and {page_any:.1f} times the pages. The difference is small under full load, \
+because many forwarded
+requests then share one packet. More nodes do not speed up a single channel, which has one leader.
 
 ![Capacity of three, five and nine nodes](images/growth-nodes.svg)
 
