@@ -10,6 +10,7 @@ import multiprocessing
 import os
 import pickle
 import random
+import signal
 import socket
 import sys
 import threading
@@ -237,6 +238,28 @@ def test_own_http_client():
         asyncio.run(client.channel("9/own"))
     with raises(lethe.Invalid):
         asyncio.run(shared.channel("9/own"))
+
+
+def test_a_signal_handler_can_use_the_watcher():
+    """The signal comes while its thread holds the lock of the watcher, as in the middle of another call."""
+    watcher, added = lethe.connections.Watcher(), []
+
+    async def look():
+        return False
+
+    def handle(_number, _frame):
+        assert watcher.lock.acquire(timeout=5), "the handler would wait for its own thread"
+        watcher.lock.release()
+        watcher.add("exchange", look)
+        added.append(watcher.looks.pop("exchange"))
+
+    before = signal.signal(signal.SIGUSR1, handle)
+    try:
+        with watcher.lock:
+            signal.raise_signal(signal.SIGUSR1)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert added == [look]
 
 
 def test_a_shared_http_client_follows_no_hint():

@@ -169,7 +169,7 @@ class Fronts:
                 else:
                     self.do_GET()
 
-            do_POST = do_GET
+            do_POST = do_PUT = do_DELETE = do_GET
 
         return Front
 
@@ -342,6 +342,24 @@ def test_a_leader_that_is_cut_off_is_given_up(nodes, call, fronts, room):
 
 
 @behind_fronts
+def test_only_writes_that_are_harmless_when_late_go_to_the_leader(nodes, call, fronts, room):
+    """A leader that was given up can wake, and apply an old limit over a newer one."""
+    connect(nodes, call, fronts.addresses)
+    seq = call("send", room, "a", from_uid="ann")["message_seq"]
+    fronts.wait_direct(call, room, 2)
+    path = f"/v1/channels/9/{urllib.parse.quote(room[2:], safe='')}"
+
+    equal(fronts.visits(call, "set_retention", room, max_messages=100), [1])
+    equal(fronts.visits(call, "remove_retention", room), [1])
+    equal(fronts.visits(call, "request", "PUT", f"{path}/retention", body={"max_messages": 100}), [1])
+    equal(fronts.visits(call, "request", "POST", f"{path}/messages", body={"payload": "a"}), [1])
+
+    equal(fronts.visits(call, "edit", room, seq, "d", expected_version=1), [2])
+    equal(fronts.visits(call, "send", room, "e", from_uid="ann"), [2])
+    equal(fronts.visits(call, "delete", room, seq), [2])
+
+
+@behind_fronts
 def test_a_leader_that_refuses(nodes, call, fronts, room):
     def visits_with(code):
         fronts.spoil = lambda node, _method, forward: refusal(503, code)(forward) if node == 2 else forward()
@@ -349,8 +367,6 @@ def test_a_leader_that_refuses(nodes, call, fronts, room):
 
     connect(nodes, call, fronts.addresses, retry_for=0)
     fronts.wait_direct(call, room, 2)
-    path = f"/v1/channels/9/{urllib.parse.quote(room[2:], safe='')}/messages"
-    equal(fronts.visits(call, "request", "POST", path, body={"payload": "a"}), [1], "a write that cannot be repeated")
     equal([visits_with("busy") for _ in range(2)], [[2, 1]] * 2)
 
     # A pause of the machine can outlast the time for which the node is avoided.

@@ -188,9 +188,8 @@ class AsyncClient:
         """
         path = f"{path_of(channel)}/messages/{whole('seq', seq)}"
         options = given({"expected_version": expected_version, "erase": erase, "reason": reason, "operator": operator})
-        edited: Edited = await self._net.write(
-            Request("PUT", path, options | payload_members(payload), expect="version")
-        )
+        request = Request("PUT", path, options | payload_members(payload), expect="version")
+        edited: Edited = await self._net.write(request, Write(is_harmless_late=True))  # it names a version
         return edited
 
     # Reading

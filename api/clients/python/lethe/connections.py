@@ -254,7 +254,7 @@ class Watcher:
     """One thread of a process looks at all blocking exchanges that are watched. It ends when there are none."""
 
     def __init__(self) -> None:
-        self.lock = threading.Lock()
+        self.lock = threading.RLock()  # a signal handler may use the client while its thread is in `add`
         self.looks: dict[Exchange, Look] = {}
         self.thread: threading.Thread | None = None
 

@@ -103,6 +103,7 @@ class Write:
 
     retry_key: str | None = None
     is_repeatable: bool = True
+    is_harmless_late: bool = False  # an attempt changes nothing if it is applied after its retry and later writes
     is_partial: bool = False  # a 503 can come after a part was applied
     final_statuses: tuple[int, ...] = ()  # these refusals show that no earlier attempt was applied either
 
@@ -129,8 +130,9 @@ class Attempts:
         return error_of(problem)
 
     def may_follow_hint(self) -> bool:
-        """A retry does not, nor does a write that could not be repeated if the hint led to a dead node."""
-        return self.end is None and (self.write is None or self.write.is_repeatable)
+        """An attempt at a leader can be given up early, and a leader that was only frozen then applies it late. So
+        only a write that is harmless then follows a hint. A retry never does."""
+        return self.end is None and (self.write is None or self.write.is_harmless_late)
 
     def note(self, failure: Failed) -> None:
         if self.write:

@@ -32,7 +32,7 @@ def new_key() -> str:
 
 def send_write(key: str) -> Write:
     """The server looks for the key before it checks a condition. So a conflict shows that nothing was stored."""
-    return Write(retry_key=key, final_statuses=(409, 412))
+    return Write(retry_key=key, is_harmless_late=True, final_statuses=(409, 412))
 
 
 def message_body(message: Mapping[str, Json], key: str) -> Members:
@@ -98,11 +98,12 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
     """A selection that depends on the state of the channel is first turned into ranges, which can be repeated."""
     path = path_of(channel) + "/deletes"
     request = Request("POST", path, given(selection | options), headers=condition(if_match), expect="ranges")
+    write = Write(is_harmless_late=True)  # it names seqs, which are never used again
     deleted: Deleted
     if options["dry_run"]:
         deleted = await net.read(request)
     elif not any(selection.get(name) is not None for name in ("keep", "before", "clamp")):
-        deleted = await net.write(request)
+        deleted = await net.write(request, write)
     else:
         request.body = given(selection | options | {"dry_run": True})
         deleted = await net.read(request)
@@ -118,7 +119,7 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
             # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
             request.body = given(options | asked | {"ranges": ranges, "clamp": True})
             try:
-                deleted = await net.write(request)
+                deleted = await net.write(request, write)
             except OutcomeUnknown as error:
                 error.problem["ranges"] = ranges
                 raise

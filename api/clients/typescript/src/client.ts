@@ -169,7 +169,8 @@ export class Client {
     const { expectedVersion, erase, reason, operator, signal } = options;
     const path = `${pathOf(channel)}/messages/${whole("seq", seq)}`;
     const body = { ...payloadMembers(payload), expected_version: expectedVersion, erase, reason, operator };
-    return this.net().write({ method: "PUT", path, body, expect: "version", signal });
+    const write = { isHarmlessLate: true }; // it names a version
+    return this.net().write({ method: "PUT", path, body, expect: "version", signal }, write);
   }
 
   // Reading

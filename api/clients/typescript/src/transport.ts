@@ -48,6 +48,8 @@ export interface Reply {
 export interface Write {
   retryKey?: string;
   isUnrepeatable?: boolean;
+  /** An attempt changes nothing if it is applied after its retry and later writes. */
+  isHarmlessLate?: boolean;
   /** A 503 can come after a part was applied. */
   isPartial?: boolean;
   /** These refusals show that no earlier attempt was applied either. */
@@ -192,9 +194,12 @@ export class Attempts {
     return this.isUnknown && !isFinal ? this.unknown(error.problem) : error;
   }
 
-  /** A retry does not, nor does a write that could not be repeated if the hint led to a dead node. */
+  /**
+   * An attempt at a leader can be given up early, and a leader that was only frozen then applies it late. So only a
+   * write that is harmless then follows a hint. A retry never does.
+   */
   mayFollowHint(): boolean {
-    return this.end === undefined && !this.write?.isUnrepeatable;
+    return this.end === undefined && (!this.write || !!this.write.isHarmlessLate);
   }
 
   /** Throws if the caller has aborted the attempt, which is no failure of the node. */

@@ -57,7 +57,7 @@ export function newKey(): string {
 
 /** The server looks for the key before it checks a condition. So a conflict shows that nothing was stored. */
 export function sendWrite(key: string): Write {
-  return { retryKey: key, finalStatuses: [409, 412] };
+  return { retryKey: key, isHarmlessLate: true, finalStatuses: [409, 412] };
 }
 
 export function messageBody(message: NewMessage, key: string): Members {
@@ -148,7 +148,8 @@ export async function deleteIn(
     signal,
   });
   const dependsOnState = "keep" in selection || "before" in selection || selection.clamp;
-  if (!dryRun && !dependsOnState) return net.write(callWith(selection));
+  const write = { isHarmlessLate: true }; // it names seqs, which are never used again
+  if (!dryRun && !dependsOnState) return net.write(callWith(selection), write);
   const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));
   if (dryRun) return plan;
 
@@ -159,7 +160,7 @@ export async function deleteIn(
   if (plan.ranges.length === 0 && asked === undefined) return { ...plan, dry_run: false };
   try {
     // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-    return await net.write(callWith({ ...asked, ranges: plan.ranges, clamp: true }));
+    return await net.write(callWith({ ...asked, ranges: plan.ranges, clamp: true }), write);
   } catch (error) {
     if (error instanceof OutcomeUnknown) error.problem.ranges = plan.ranges;
     throw error;
