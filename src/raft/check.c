@@ -2,6 +2,23 @@
 /* raft_check, which tests call to assert the invariants of one group. tests/sim checks the invariants that span
  * nodes and restarts.
  *
+ * Terms:
+ * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
+ * - A configuration lists the voters and the learners, which get the log but do not count in majorities. During a
+ *   change it can be joint: it then needs majorities of both the old and the new voters.
+ * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
+ * - The log is known to equal the leader's up to the index `verified`.
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - log.floor is the applied index, or the log's base if that is higher. Only above it are the sizes of entries
+ *   known.
+ * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
+ *   durable.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R15 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
@@ -13,6 +30,8 @@ static void check_indexes(const struct raft *raft)
     assert(raft->commit <= raft->verified || raft->role == RAFT_LEADER);
     assert(raft->verified <= raft->log.last);
     assert(raft->applied <= raft->handed);
+
+    /* An unfinished install or a damaged log can leave the applied index outside the log. */
     if (!raft->installing && !raft->suspect) {
         assert(raft->log.base.index <= raft->applied);
         assert(raft->applied == raft->log.floor);
@@ -68,6 +87,7 @@ static void check_roles(const struct raft *raft)
         assert(raft->verified == raft->log.last);
     }
 
+    /* A leader that must step down (`leaving`) does so at the end of a transfer of the leadership. */
     if (raft->leaving)
         assert(raft->transfer_to != 0);
     if (raft->suspect)

@@ -5,12 +5,26 @@
  * for it. VOTE requests are sent, and the node's own vote counts, only once the new term and that vote are durable
  * (R3, R4).
  *
+ * Terms:
+ * - A configuration lists the voters and the learners, which get the log but do not count in majorities. During a
+ *   change it can be joint: it then needs majorities of both the old and the new voters.
+ * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
+ * To campaign is to run a pre-vote or an election as the candidate. CheckQuorum is the leader's periodic test that
+ * it still hears from a majority.
+ *
  * Labels such as R3 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
-/* Whether the configuration allows this node to campaign. A voter may. So may a voter that an uncommitted
- * configuration removes: it may be the only node with that entry, and then no other node may be able to win (thesis
- * 4.2.2). */
+/* Whether the configuration allows this node to campaign. A voter may campaign. So may a former voter whose removal
+ * is not committed yet: it may be the only node that has the entry of the removal, and then no other node may be
+ * able to win (thesis 4.2.2). */
 static bool is_eligible(const struct raft *raft)
 {
     if (member_is_voter(member_config(raft), raft->self))
@@ -27,14 +41,15 @@ static bool is_eligible(const struct raft *raft)
  * entries, they refuse every healthy candidate, and no one wins. So after refusing REFUSALS pre-votes, this replica
  * campaigns. As leader it sends its log to the healthy candidate, and hands the leadership over. That is safe: only
  * its rows are damaged, not its log. */
-static bool is_needed(const struct raft *raft)
+static bool must_campaign_quarantined(const struct raft *raft)
 {
     enum { REFUSALS = 5 };
     return raft->refusals >= REFUSALS;
 }
 
-/* Whether the value that the driver has set with raft_may_lead allows a campaign now. With RAFT_LEAD_LAST the node
- * waits until the election timers of all other nodes have run out. */
+/* Whether this node is willing to campaign now, according to the last call of raft_may_lead. A node that leads only
+ * as a last resort (RAFT_LEAD_LAST) waits until it has had no leader for twice election_ticks. By then the election
+ * timers of all other nodes have run out. */
 static bool is_willing(const struct raft *raft)
 {
     if (raft->may_lead != RAFT_LEAD_LAST)
@@ -50,12 +65,12 @@ bool election_is_fit(const struct raft *raft)
         return false;
     if (raft->installing || raft->amnesia || raft->suspect)
         return false;
-    if (raft->quarantined && !is_needed(raft))
+    if (raft->quarantined && !must_campaign_quarantined(raft))
         return false;
     return raft->log.durable == raft->log.last;
 }
 
-/* Returns a voter's answer in the running campaign: 1 for yes, -1 for no, 0 for none yet. */
+/* Callback for quorum_vote. Returns a voter's answer in the running campaign: 1 for yes, -1 for no, 0 for none yet. */
 static int ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -65,8 +80,8 @@ static int ballot_of(const void *arg, node_id voter)
     return 0;
 }
 
-/* Sends a PREVOTE or VOTE request to a voter. A PREVOTE names the next term, and does not wait for the disk. */
-static void ask(struct raft *raft, node_id voter)
+/* Sends a PREVOTE or VOTE request to a voter, unless the voter is this node. */
+static void request_vote(struct raft *raft, node_id voter)
 {
     bool pre = raft->role == RAFT_CANDIDATE_PRE;
     if (voter == raft->self)
@@ -78,6 +93,8 @@ static void ask(struct raft *raft, node_id voter)
     if (raft->campaign_transfer)
         packet->flags |= RAFT_TRANSFER;
 
+    /* A PREVOTE names the term that the election would have. It changes no state, so it need not wait for a write to
+     * disk. */
     if (pre) {
         packet->term = raft->term + 1;
         packet->wait_seq = 0;
@@ -85,18 +102,18 @@ static void ask(struct raft *raft, node_id voter)
 }
 
 /* Sends one request to each voter, including the old voters of a joint configuration. */
-static void ask_all(struct raft *raft)
+static void request_votes(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     for (uint8_t i = 0; i < config->voters_count; i++)
-        ask(raft, config->voters[i]);
+        request_vote(raft, config->voters[i]);
 
     for (uint8_t i = 0; i < config->voters_old_count; i++) {
         bool asked = false;
         for (uint8_t j = 0; j < config->voters_count; j++)
             asked |= config->voters[j] == config->voters_old[i];
         if (!asked)
-            ask(raft, config->voters_old[i]);
+            request_vote(raft, config->voters_old[i]);
     }
 }
 
@@ -107,17 +124,18 @@ void election_start(struct raft *raft, bool pre, bool transfer)
 
     state_become_candidate(raft, pre);
     raft->campaign_transfer = transfer;
-    ask_all(raft);
+    request_votes(raft);
     /* This node's own pre-vote counts at once. Its real vote counts only when durable (election_own_vote). */
     if (pre)
-        election_count(raft, raft->self, true);
+        election_count(raft, raft->self, /* yes */ true);
 }
 
+/* Counts a candidate's vote for itself, if that vote is durable by now. Called after each finished write. */
 void election_own_vote(struct raft *raft)
 {
     bool is_vote_durable = !raft->hard_dirty && raft->hard_seq <= raft->durable_seq;
     if (raft->role == RAFT_CANDIDATE && is_vote_durable)
-        election_count(raft, raft->self, true);
+        election_count(raft, raft->self, /* yes */ true);
 }
 
 void election_count(struct raft *raft, node_id voter, bool yes)
@@ -132,27 +150,28 @@ void election_count(struct raft *raft, node_id voter, bool yes)
     case QUORUM_PENDING:
         return;
     case QUORUM_LOST:
-        state_become_follower(raft, raft->term, 0);
+        state_become_follower(raft, raft->term, /* leader */ 0);
         return;
     case QUORUM_WON:
         if (raft->role == RAFT_CANDIDATE_PRE)
-            election_start(raft, false, false);
+            election_start(raft, /* pre */ false, /* transfer */ false);
         else
             state_become_leader(raft);
         return;
     }
 }
 
+/* Advances the election timer of a node that does not lead, and starts a pre-vote when the timer has run out. */
 void election_tick(struct raft *raft)
 {
     if (++raft->election_elapsed < raft->election_timeout)
         return;
-    election_start(raft, true, false);
+    election_start(raft, /* pre */ true, /* transfer */ false);
 }
 
-/* Returns 1 if the voter counts as in contact for CheckQuorum, else -1. A voter that has lost entries does not
- * count. */
-static int heard_of(const void *arg, node_id voter)
+/* Callback for quorum_vote in CheckQuorum. Returns 1 if the leader has heard from the voter since the last check,
+ * else -1. A voter that has lost entries counts as not heard. */
+static int contact_ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     if (voter == raft->self)
@@ -163,18 +182,18 @@ static int heard_of(const void *arg, node_id voter)
     return p->amnesia || p->forgot ? -1 : 1;
 }
 
-/* CheckQuorum: a leader steps down if it has not heard from a majority for an election timeout, because it cannot
- * commit. */
+/* CheckQuorum, called on each tick of a leader. The leader steps down if it has not heard from a majority for an
+ * election timeout, because it cannot commit. */
 void election_check_quorum(struct raft *raft)
 {
     if (++raft->check_elapsed < raft->options.election_ticks)
         return;
     raft->check_elapsed = 0;
 
-    enum quorum_vote heard = quorum_vote(member_config(raft), heard_of, raft);
+    enum quorum_vote heard = quorum_vote(member_config(raft), contact_ballot_of, raft);
     for (uint32_t i = 0; i < raft->peers_count; i++)
         raft->peers[i].active = false;
 
     if (heard != QUORUM_WON)
-        state_become_follower(raft, raft->term, 0);
+        state_become_follower(raft, raft->term, /* leader */ 0);
 }

@@ -5,12 +5,24 @@
  * A peer that needs an install is listed in raft_update.installs once per heartbeat interval, until the driver calls
  * raft_install_offer. An install succeeds when the peer acknowledges its target (the last log entry that the rows
  * reflect), or an entry of the leader's log. After a failure the peer is probed again, and the delay before the next
- * attempt doubles. */
+ * attempt doubles.
+ *
+ * Terms:
+ * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
+ *   packets to send and entries to apply. The out_* functions add to the next update.
+ * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
+ *   the peer has acknowledged, and `next` is the next entry to send.
+ * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
+ *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
+ * - An install's target is the last log entry that its rows reflect, and its session is its id.
+ *
+ * A full install sends all rows, and a delta only those that have changed. An install is ordered if it must be a
+ * full one, even if log entries or a delta would bring the peer up to date. */
 #include "raft/internal.h"
 
-enum { FAILURES_SHIFT_MAX = 5 };
+enum { FAILURES_SHIFT_MAX = 5 }; /* how often the delay after a failure doubles */
 
-void install_list(struct raft *raft)
+void install_list_needs(struct raft *raft)
 {
     raft->installs_due = false;
     if (raft->role != RAFT_LEADER)
@@ -26,15 +38,15 @@ void install_list(struct raft *raft)
             continue; /* wait until the peer has applied its own log: it then needs far fewer rows */
 
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
-        out_need(raft, p);
+        out_install_need(raft, p);
     }
 }
 
-/* Sends the offer of p->install to the peer. */
-void install_send(struct raft *raft, struct progress *p)
+/* Sends the INSTALL packet that offers p->install to the peer. The rows follow separately, from the driver. */
+void install_send_offer(struct raft *raft, struct progress *p)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_INSTALL, p->peer);
-    packet->number = p->session;
+    packet->number = p->session; /* the id of the progress record, not of the install */
     packet->commit = raft->commit;
     packet->install = p->install;
     if (p->ordered)
@@ -50,15 +62,15 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
     assert(install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
     assert(install->target.index <= raft->commit);
 
-    progress_probe(p);
+    progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
     p->install = *install;
     p->offered = true;
     p->accepted = p->needs_install = false;
     p->state = install->kind == RAFT_FULL ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
-    install_send(raft, p);
+    install_send_offer(raft, p);
 }
 
-/* Forgets the peer's install, and returns the peer to the state PROBE. */
+/* Clears the record of the peer's install, after a success or a failure, and goes back to probing the peer. */
 static void end_install(struct progress *p)
 {
     p->offered = p->accepted = p->needs_install = false;
@@ -66,16 +78,18 @@ static void end_install(struct progress *p)
     progress_probe(p);
 }
 
-/* Records that the peer's install has succeeded. The peer's log now begins after the install's target. */
-void install_settle(struct raft *raft, struct progress *p, raft_index at)
+/* Records that the peer's install has succeeded, so that the peer has everything up to target_index. Replication
+ * continues after that entry. */
+void install_succeed(struct raft *raft, struct progress *p, raft_index target_index)
 {
+    /* Keep the session, to recognize late replies that still report this install as running. */
     p->settled = p->install.session;
     p->ordered = false;
     p->failures = 0;
     p->marker = 0;
 
-    p->match = at;
-    p->next = at + 1;
+    p->match = target_index;
+    p->next = target_index + 1;
     p->match_boot = p->boot;
     end_install(p);
 
@@ -92,7 +106,7 @@ void install_fail(struct raft *raft, struct progress *p)
 
     end_install(p);
     if (p->ordered)
-        replicate_need_install(raft, p, true);
+        replicate_need_install(raft, p, /* ordered */ true);
     else
         p->probe_sent = true; /* send no APPEND until the peer answers a heartbeat */
 }
@@ -105,14 +119,14 @@ void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
     install_fail(raft, p);
 }
 
-/* The argument of match_without, which computes a majority as if `peer` had no entries. A voter acknowledges nothing
- * during an install, so the other voters must form a majority that has all committed entries. Otherwise the group
- * could stop permanently. */
+/* The argument of match_without. */
 struct without {
     const struct raft *raft;
     node_id peer;
 };
 
+/* Callback for quorum_index. Returns the voter's last durable entry, but 0 for the one peer that is left out. The
+ * result of quorum_index is then the last entry that a majority has without this peer. */
 static uint64_t match_without(const void *arg, node_id voter)
 {
     const struct without *without = arg;
@@ -127,12 +141,13 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     if (p == NULL || p->offered)
         return ERR_IGNORED;
 
-    /* The peer acknowledges nothing during the install, so the other voters must be able to commit without it. */
+    /* The peer acknowledges nothing during the install, so the other voters must form a majority that has all
+     * committed entries. Otherwise the group could stop permanently. */
     struct without without = {raft, peer};
-    raft_index kept = quorum_index(member_config(raft), match_without, &without);
-    if (kept == 0 || kept < raft->commit) /* 0: there is no majority without the peer */
+    raft_index others_index = quorum_index(member_config(raft), match_without, &without);
+    if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */
         return ERR_BUSY;
 
-    replicate_need_install(raft, p, true);
+    replicate_need_install(raft, p, /* ordered */ true);
     return OK;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* struct raft, and the functions that the files of the module share. Private to src/raft and its unit tests. A
- * function name begins with the name of its file. raft.h explains the terms driver, update, ticket, install and
- * amnesia; src/raft/README.md lists the safety rules. */
+ * function name begins with the name of its file. raft.h explains the terms driver, update, ticket, install, amnesia
+ * and quarantined; src/raft/README.md lists the safety rules. */
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
 
@@ -112,10 +112,10 @@ struct raft {
     uint32_t transfer_elapsed;
     bool take_over_sent;
     /* While this node is quarantined and knows no leader: how many pre-votes it has refused because the candidate's
-     * log was older than its own, and the last such candidate. See is_needed in election.c. */
+     * log was older than its own, and the last such candidate. See must_campaign_quarantined in election.c. */
     uint32_t refusals;
     node_id refused;
-    bool leaving; /* step down at the end of the transfer */
+    bool leaving; /* this leader steps down at the end of the transfer, even if the transfer fails */
 
     struct raft_reads reads;
 
@@ -147,8 +147,8 @@ void out_entry(struct raft *raft, const struct raft_entry *entry);
 void out_truncate(struct raft *raft, raft_index from);
 void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err);
 /* Lists the peer in the next update as needing an install. */
-void out_need(struct raft *raft, const struct progress *p);
-void out_done(struct outbox *out);
+void out_install_need(struct raft *raft, const struct progress *p);
+void out_free_arrays(struct outbox *out);
 /* Returns the ticket (the number of a disk write) after which the term, the vote and the entries up to index are
  * durable. */
 uint64_t out_ticket_of(const struct raft *raft, raft_index index);
@@ -215,7 +215,7 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
 void member_leave(const struct raft_config *joint, struct raft_config *ret_config);
 /* Records the configuration of a new CONFIG entry. It takes effect at once. */
 void member_push(struct raft *raft, struct raft_pos pos, const struct raft_config *config);
-/* Forgets the configurations of the entries from `from` on, which are being removed from the log. */
+/* Drops the configurations of the entries from `from` on, which are being removed from the log. */
 void member_truncate(struct raft *raft, raft_index from);
 void member_compact(struct raft *raft, raft_index to);
 void member_install(struct raft *raft, const struct raft_install *install);
@@ -232,7 +232,7 @@ void read_refuse_all(struct raft *raft);
 /* Fails the reads that this follower has sent to a leader which it no longer follows. */
 void read_refuse_forwards(struct raft *raft);
 void read_tick(struct raft *raft);
-void read_done_all(struct raft *raft); /* frees the arrays of raft->reads */
+void read_free_arrays(struct raft *raft); /* frees the arrays of raft->reads */
 
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
 /* Sends TAKE_OVER if a transfer is running and its target has the whole log. */
@@ -248,9 +248,9 @@ bool transfer_may_lead(const struct progress *p);
 
 /* ---- install.c -------------------------------------------------------------------------------------- */
 /* Adds the peers that need an install, and can get one now, to the next update. */
-void install_list(struct raft *raft);
-void install_send(struct raft *raft, struct progress *p);
-void install_settle(struct raft *raft, struct progress *p, raft_index at);
+void install_list_needs(struct raft *raft);
+void install_send_offer(struct raft *raft, struct progress *p);
+void install_succeed(struct raft *raft, struct progress *p, raft_index at);
 /* Ends the peer's install as failed, and sets the time of the next attempt. */
 void install_fail(struct raft *raft, struct progress *p);
 

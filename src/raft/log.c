@@ -1,13 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The in-memory view of a group's log; log.h describes it.
+/* The in-memory view of a Raft log: the index, term and payload size of each entry, and which entries are durable.
+ * The entries themselves are on disk.
  *
- * Terms never decrease along a log, so the first index of each term (`trail`) gives the term of every entry.
+ * Terms never decrease along a log. So the array `trail`, with one element for each run (the consecutive entries of
+ * one term), gives the term of every entry.
  *
- * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers. They exist
- * above `floor`, the applied index.
+ * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers.
  *
  * When entries are overwritten while they are being written, the finished write must not make the new entries count
- * as durable. So raft_log_truncate lowers `high` in all pending writes. */
+ * as durable. So raft_log_truncate lowers `high` in all pending writes.
+ *
+ * Terms:
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - The floor is the last applied entry, or the base if that is higher. Sizes are kept only above it.
+ * - A pending write is not durable yet. It has a ticket (`seq`, its sequence number), and covers the entries up to
+ *   `high`.
+ * - An install brings a replica up to date with database rows instead of entries. Its target is the last entry that
+ *   these rows reflect. */
 #include "raft/log.h"
 
 #include <stdlib.h>
@@ -16,7 +25,8 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-enum { SUMS_MIN = 64, PENDING_MIN = 8, TRAIL_MIN = 4, SUMS_KEEP = 4096 };
+enum { SUMS_MIN = 64, PENDING_MIN = 8, TRAIL_MIN = 4 }; /* the first capacities of the arrays */
+enum { SUMS_KEEP = 4096 }; /* a larger array of sums is freed when all entries are applied */
 
 /* Returns the element of the ring log->sums that belongs to the entry at index. */
 static uint64_t *sum_at(const struct raft_log *log, raft_index index)
@@ -24,14 +34,16 @@ static uint64_t *sum_at(const struct raft_log *log, raft_index index)
     return &log->sums[index & (log->sums_capacity - 1)];
 }
 
-/* Returns the running total of the payload sizes up to the entry at index. */
+/* Returns the running total of the payload sizes up to the entry at index. Without the ring log->sums, the floor is
+ * the last entry, and floor_sum has its total. */
 static uint64_t sum_get(const struct raft_log *log, raft_index index)
 {
     assert(index >= log->floor && index <= log->last);
     return log->sums == NULL ? log->floor_sum : *sum_at(log, index);
 }
 
-/* Reallocates log->sums. capacity must be a power of two. */
+/* Moves the running totals to a new ring. capacity must be a power of two, because an index is masked to find its
+ * element. */
 static void resize_sums(struct raft_log *log, uint32_t capacity)
 {
     uint64_t *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -54,7 +66,7 @@ static void push_sum(struct raft_log *log, uint32_t size_bytes)
     *sum_at(log, log->last + 1) = before + size_bytes;
 }
 
-/* Returns pending write number i; 0 is the oldest. */
+/* Returns pending write number i; 0 is the oldest. They are in a ring whose capacity is a power of two. */
 static struct raft_log_pending *pending_at(const struct raft_log *log, uint32_t i)
 {
     return &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
@@ -70,6 +82,7 @@ static void push_run(struct raft_log *log, raft_term term, raft_index first)
     log->trail[log->trail_count++] = (struct raft_trail_run){term, first};
 }
 
+/* Builds the view from `boot`, which describes what was on disk when the node started. */
 void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
 {
     memset(log, 0, sizeof(*log));
@@ -83,7 +96,8 @@ void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
     raft_index applied = MIN(boot->applied, boot->last);
     log->floor = MAX(applied, log->base.index);
 
-    /* Add the sizes of the entries above the floor. push_sum appends after log->last, so let that index grow again. */
+    /* Add the sizes of the entries above the floor. push_sum appends after log->last, so log->last is set back to
+     * the floor, and grows to its real value again. */
     log->last = log->floor;
     for (raft_index i = log->floor; i < boot->last; i++) {
         push_sum(log, boot->sizes == NULL ? 0 : boot->sizes[i - log->floor]);
@@ -99,8 +113,8 @@ void raft_log_done(struct raft_log *log)
     memset(log, 0, sizeof(*log));
 }
 
-/* Returns the element number in `trail` of the run (consecutive entries of one term) that contains index, or
- * trail_count if index is the base. */
+/* Returns the position in `trail` of the run that contains index, by binary search. Returns trail_count if index is
+ * before all runs. */
 static uint32_t run_of(const struct raft_log *log, raft_index index)
 {
     uint32_t low = 0, high = log->trail_count; /* runs below low begin at or below index */
@@ -147,6 +161,7 @@ struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index,
     return log->base;
 }
 
+/* Adds an entry after the last one. It does not count as durable yet. */
 void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
 {
     raft_term before = raft_log_term(log, log->last);
@@ -184,8 +199,9 @@ static raft_index run_end(const struct raft_log *log, uint32_t run)
     return run + 1 < log->trail_count ? log->trail[run + 1].first - 1 : log->last;
 }
 
-/* Removes the runs that end at or below `to`, and shortens the run that continues above it. */
-static void cut_trail(struct raft_log *log, raft_index to)
+/* For a compaction up to `to`: removes the runs that end at or below that index, and shortens the run that continues
+ * above it. */
+static void compact_trail(struct raft_log *log, raft_index to)
 {
     uint32_t gone = 0;
     while (gone < log->trail_count && run_end(log, gone) <= to)
@@ -197,6 +213,7 @@ static void cut_trail(struct raft_log *log, raft_index to)
         log->trail[0].first = to + 1;
 }
 
+/* Removes the entries up to `to`, which becomes the base. */
 void raft_log_compact(struct raft_log *log, raft_index to)
 {
     assert(to >= log->base.index && to <= log->last);
@@ -204,7 +221,7 @@ void raft_log_compact(struct raft_log *log, raft_index to)
         return;
 
     raft_term term = raft_log_term(log, to);
-    cut_trail(log, to);
+    compact_trail(log, to);
     log->base = (struct raft_pos){term, to};
     if (log->floor < to)
         raft_log_raise_floor(log, to);
@@ -215,6 +232,7 @@ bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
     return target.index >= log->floor && raft_log_term(log, target.index) == target.term;
 }
 
+/* Makes the target of a finished install the base of the log. The entries after it stay only if raft_log_survives. */
 void raft_log_install(struct raft_log *log, struct raft_pos target)
 {
     if (raft_log_survives(log, target)) {
@@ -255,6 +273,7 @@ void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
     log->pending_count++;
 }
 
+/* Records that all writes up to the ticket `seq` are durable, and so the entries that they cover. */
 void raft_log_persisted(struct raft_log *log, uint64_t seq)
 {
     while (log->pending_count > 0 && log->pending[log->pending_first].seq <= seq) {
@@ -318,6 +337,7 @@ raft_index raft_log_fit(const struct raft_log *log, raft_index first, raft_index
     return low;
 }
 
+/* For tests: asserts the invariants of the log. */
 void raft_log_check(const struct raft_log *log)
 {
     assert(log->base.index <= log->last);

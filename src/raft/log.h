@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The in-memory view of a group's log: the index, term and payload size of each entry, and which entries are
- * durable. The entries themselves are on disk, and only the driver reads them. Private to src/raft. */
+ * durable. The entries themselves are on disk, and only the driver reads them. Private to src/raft; log.c explains
+ * the terms base, floor, ticket and install. */
 #ifndef RAFT_LOG_H
 #define RAFT_LOG_H
 
@@ -57,7 +58,7 @@ void raft_log_persisted(struct raft_log *log, uint64_t seq);
 /* Returns the ticket that makes the entry durable: 0 if it is durable, UINT64_MAX if no ticket covers it yet. */
 uint64_t raft_log_ticket_of(const struct raft_log *log, raft_index index);
 
-/* Forgets the sizes of the entries up to `to`, the new applied index. */
+/* Moves the floor up to `to`, the new applied index. The sizes of the entries up to there are no longer known. */
 void raft_log_raise_floor(struct raft_log *log, raft_index to);
 /* Returns the total payload size of the entries from + 1 to `to`. Requires from >= floor. */
 uint64_t raft_log_bytes(const struct raft_log *log, raft_index from, raft_index to);

@@ -7,6 +7,16 @@
  * old and the new voters, and after its commit the target. Whichever node leads at that time proposes the second
  * entry.
  *
+ * Terms:
+ * - A configuration lists the voters, and the learners, which get the log but do not count in majorities. Only a
+ *   joint one has voters_old, and learners_next: the old voters that become learners when it ends.
+ * - raft->configs has the configuration in effect at the log's base (the entry before its first one), and then one
+ *   for each CONFIG entry in the log.
+ * - A progress record is what the leader knows of another member (a peer), such as how far its log matches.
+ * - An install brings a replica up to date with database rows instead of log entries. Its target is the last entry
+ *   that these rows reflect.
+ * - A replica is quarantined if its database rows are damaged.
+ *
  * Labels such as R20 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
@@ -24,7 +34,7 @@ struct raft_pos member_config_pos(const struct raft *raft)
     return raft->configs[raft->configs_count - 1].pos;
 }
 
-static bool has(const node_id *ids, uint8_t count, node_id id)
+static bool contains(const node_id *ids, uint8_t count, node_id id)
 {
     for (uint8_t i = 0; i < count; i++)
         if (ids[i] == id)
@@ -34,12 +44,13 @@ static bool has(const node_id *ids, uint8_t count, node_id id)
 
 bool member_is_voter(const struct raft_config *config, node_id id)
 {
-    return has(config->voters, config->voters_count, id) || has(config->voters_old, config->voters_old_count, id);
+    return contains(config->voters, config->voters_count, id) ||
+           contains(config->voters_old, config->voters_old_count, id);
 }
 
 bool member_is_learner(const struct raft_config *config, node_id id)
 {
-    return has(config->learners, config->learners_count, id);
+    return contains(config->learners, config->learners_count, id);
 }
 
 bool member_is_member(const struct raft_config *config, node_id id)
@@ -53,7 +64,7 @@ bool member_is_joint(const struct raft_config *config)
 }
 
 /* Whether ids is a valid list of members: not too long, strictly ascending, and without 0. */
-static bool is_sorted(const node_id *ids, uint8_t count)
+static bool is_valid_list(const node_id *ids, uint8_t count)
 {
     if (count > RAFT_MEMBERS_MAX)
         return false;
@@ -66,7 +77,7 @@ static bool is_sorted(const node_id *ids, uint8_t count)
 static bool is_disjoint(const node_id *a, uint8_t a_count, const node_id *b, uint8_t b_count)
 {
     for (uint8_t i = 0; i < a_count; i++)
-        if (has(b, b_count, a[i]))
+        if (contains(b, b_count, a[i]))
             return false;
     return true;
 }
@@ -74,10 +85,12 @@ static bool is_disjoint(const node_id *a, uint8_t a_count, const node_id *b, uin
 /* Whether the lists are well formed, there is a voter, and no node is both voter and learner. */
 bool member_is_valid(const struct raft_config *c)
 {
-    if (!is_sorted(c->voters, c->voters_count) || !is_sorted(c->voters_old, c->voters_old_count))
+    if (!is_valid_list(c->voters, c->voters_count) || !is_valid_list(c->voters_old, c->voters_old_count))
         return false;
-    if (!is_sorted(c->learners, c->learners_count) || !is_sorted(c->learners_next, c->learners_next_count))
+    if (!is_valid_list(c->learners, c->learners_count) || !is_valid_list(c->learners_next, c->learners_next_count))
         return false;
+
+    /* learners_next joins the learners later, so together they must fit into one list. */
     if (c->voters_count == 0 || c->learners_count + c->learners_next_count > RAFT_MEMBERS_MAX)
         return false;
 
@@ -88,13 +101,12 @@ bool member_is_valid(const struct raft_config *c)
 
     /* Only an old voter can be waiting to become a learner. */
     for (uint8_t i = 0; i < c->learners_next_count; i++)
-        if (!has(c->voters_old, c->voters_old_count, c->learners_next[i]))
+        if (!contains(c->voters_old, c->voters_old_count, c->learners_next[i]))
             return false;
     return true;
 }
 
-/* Inserts id, keeping the ascending order. */
-static void add(node_id *ids, uint8_t *count, node_id id)
+static void insert_sorted(node_id *ids, uint8_t *count, node_id id)
 {
     uint8_t at = *count;
     assert(*count < RAFT_MEMBERS_MAX);
@@ -105,33 +117,34 @@ static void add(node_id *ids, uint8_t *count, node_id id)
 }
 
 /* Returns the number of nodes that are voters in only one of the two configurations. */
-static unsigned voters_changed(const struct raft_config *a, const struct raft_config *b)
+static unsigned count_changed_voters(const struct raft_config *a, const struct raft_config *b)
 {
     unsigned ret = 0;
     for (uint8_t i = 0; i < a->voters_count; i++)
-        ret += !has(b->voters, b->voters_count, a->voters[i]);
+        ret += !contains(b->voters, b->voters_count, a->voters[i]);
     for (uint8_t i = 0; i < b->voters_count; i++)
-        ret += !has(a->voters, a->voters_count, b->voters[i]);
+        ret += !contains(a->voters, a->voters_count, b->voters[i]);
     return ret;
 }
 
-/* Copies voters and learners. Unused elements are 0, so that equal configurations have equal bytes. */
-static void copy_target(struct raft_config *to, const struct raft_config *from)
+/* Copies only the voters and the learners, so that *to is not joint. Unused elements are 0, so that equal
+ * configurations have equal bytes. */
+static void copy_voters_and_learners(struct raft_config *to, const struct raft_config *from)
 {
     memset(to, 0, sizeof(*to));
     for (uint8_t i = 0; i < from->voters_count; i++)
-        add(to->voters, &to->voters_count, from->voters[i]);
+        insert_sorted(to->voters, &to->voters_count, from->voters[i]);
     for (uint8_t i = 0; i < from->learners_count; i++)
-        add(to->learners, &to->learners_count, from->learners[i]);
+        insert_sorted(to->learners, &to->learners_count, from->learners[i]);
 }
 
 void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config)
 {
     struct raft_config next;
-    copy_target(&next, target);
+    copy_voters_and_learners(&next, target);
 
     /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). */
-    if (voters_changed(from, target) > 1) {
+    if (count_changed_voters(from, target) > 1) {
         memcpy(next.voters_old, from->voters, sizeof(next.voters_old));
         next.voters_old_count = from->voters_count;
 
@@ -140,10 +153,10 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
         for (uint8_t i = 0; i < target->learners_count; i++) {
             node_id id = target->learners[i];
             /* A demoted voter keeps its vote while the configuration is joint. */
-            if (has(from->voters, from->voters_count, id))
-                add(next.learners_next, &next.learners_next_count, id);
+            if (contains(from->voters, from->voters_count, id))
+                insert_sorted(next.learners_next, &next.learners_next_count, id);
             else
-                add(next.learners, &next.learners_count, id);
+                insert_sorted(next.learners, &next.learners_count, id);
         }
     }
     *ret_config = next;
@@ -152,9 +165,9 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
 void member_leave(const struct raft_config *joint, struct raft_config *ret_config)
 {
     struct raft_config next;
-    copy_target(&next, joint);
+    copy_voters_and_learners(&next, joint);
     for (uint8_t i = 0; i < joint->learners_next_count; i++)
-        add(next.learners, &next.learners_count, joint->learners_next[i]);
+        insert_sorted(next.learners, &next.learners_count, joint->learners_next[i]);
     *ret_config = next;
 }
 
@@ -181,7 +194,8 @@ void member_truncate(struct raft *raft, raft_index from)
         raft->config_changed = true;
 }
 
-/* Forgets the configurations at or below the new base `to`, except the last of them, which is still in effect there. */
+/* Called when the entries up to `to` are removed from the log. Drops their configurations, except the last of them,
+ * which is still in effect at `to`. */
 void member_compact(struct raft *raft, raft_index to)
 {
     uint32_t gone = 0;
@@ -196,22 +210,23 @@ void member_compact(struct raft *raft, raft_index to)
 /* After an install, replaces the configurations up to the install's target with the one that the install carries. */
 void member_install(struct raft *raft, const struct raft_install *install)
 {
-    uint32_t above = 0; /* number of configurations above the target */
-    while (above < raft->configs_count &&
-           raft->configs[raft->configs_count - 1 - above].pos.index > install->target.index)
-        above++;
+    uint32_t later_count = 0; /* number of configurations above the target */
+    while (later_count < raft->configs_count &&
+           raft->configs[raft->configs_count - 1 - later_count].pos.index > install->target.index)
+        later_count++;
 
-    /* If the log ends at the target, then the install has removed the entries of those configurations. */
+    /* If the log ends at the target, the install has removed all later entries, and so their configurations go too. */
     if (raft->log.last == install->target.index)
-        above = 0;
+        later_count = 0;
 
-    struct raft_config_at *kept = alloc_array(above + 1u, sizeof(*kept));
-    memcpy(kept + 1, raft->configs + raft->configs_count - above, above * sizeof(*kept));
+    /* The install's configuration comes first, then the later ones. */
+    struct raft_config_at *kept = alloc_array(later_count + 1u, sizeof(*kept));
+    memcpy(kept + 1, raft->configs + raft->configs_count - later_count, later_count * sizeof(*kept));
     kept[0] = (struct raft_config_at){install->config_pos, install->config};
 
     free(raft->configs);
     raft->configs = kept;
-    raft->configs_count = raft->configs_capacity = above + 1;
+    raft->configs_count = raft->configs_capacity = later_count + 1;
     raft->config_changed = true;
 }
 
@@ -224,23 +239,23 @@ struct progress *member_peer(const struct raft *raft, node_id id)
     return NULL;
 }
 
-/* Appends the progress record of member `id` to `next`: its existing record, or a new one. Skips this node, and a
- * member that `next` already has. */
-static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count, node_id id)
+/* For member_rebuild_peers: appends the progress record of member `id` to the new array `records`. Moves the
+ * existing record there, or creates one. Skips this node, and a member that is in the array already. */
+static void add_peer_record(struct raft *raft, struct progress *records, uint32_t *count, node_id id)
 {
     if (id == raft->self)
         return;
     for (uint32_t i = 0; i < *count; i++)
-        if (next[i].peer == id)
+        if (records[i].peer == id)
             return;
 
-    struct progress *to = &next[(*count)++];
+    struct progress *to = &records[(*count)++];
     struct progress *p = member_peer(raft, id);
     if (p != NULL) {
         *to = *p;
         p->inflights = NULL; /* the copy owns the array now */
     } else {
-        progress_init(to, id, member_config_pos(raft).index, raft->log.last, raft->tick);
+        progress_init(to, id, /* session */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
 }
@@ -252,13 +267,13 @@ void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     uint32_t count = 0;
-    struct progress *next = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*next));
+    struct progress *next = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*next)); /* a configuration has four lists */
     for (uint8_t i = 0; i < config->voters_count; i++)
-        keep_peer(raft, next, &count, config->voters[i]);
+        add_peer_record(raft, next, &count, config->voters[i]);
     for (uint8_t i = 0; i < config->voters_old_count; i++)
-        keep_peer(raft, next, &count, config->voters_old[i]);
+        add_peer_record(raft, next, &count, config->voters_old[i]);
     for (uint8_t i = 0; i < config->learners_count; i++)
-        keep_peer(raft, next, &count, config->learners[i]);
+        add_peer_record(raft, next, &count, config->learners[i]);
 
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
@@ -267,7 +282,7 @@ void member_rebuild_peers(struct raft *raft)
     raft->peers_count = count;
     raft->replicate_wanted = true;
 
-    /* A node that has lost its vote cannot take over the leadership. */
+    /* A node that is no longer a voter cannot take over the leadership. */
     if (raft->transfer_to != 0 && !member_is_voter(config, raft->transfer_to))
         transfer_cancel(raft);
 }
@@ -276,22 +291,24 @@ void member_rebuild_peers(struct raft *raft)
 /* Appends a CONFIG entry to the leader's log. */
 static void propose_config(struct raft *raft, const struct raft_config *config)
 {
+    /* The entry only points to its configuration. So store a copy in the outbox, which holds the entry until the
+     * caller of raft_take_update has used it. */
     struct outbox *out = &raft->out[raft->filling];
     out->own_config = *config;
     struct raft_entry entry = {.kind = RAFT_ENTRY_CONFIG, .config = &out->own_config};
     replicate_append(raft, &entry, 1);
 }
 
-/* Whether a membership change is in progress. */
-static bool is_pending(const struct raft *raft)
+/* Whether a membership change is in progress: the current configuration is uncommitted or joint. */
+static bool is_change_pending(const struct raft *raft)
 {
     return member_config_pos(raft).index > raft->commit || member_is_joint(member_config(raft));
 }
 
-/* Whether two configurations have the same voters and learners. */
-static bool is_equal_target(const struct raft_config *a, const struct raft_config *b)
+/* Whether two configurations that are not joint have the same voters and learners. */
+static bool has_same_members(const struct raft_config *a, const struct raft_config *b)
 {
-    return voters_changed(a, b) == 0 && a->learners_count == b->learners_count &&
+    return count_changed_voters(a, b) == 0 && a->learners_count == b->learners_count &&
            memcmp(a->learners, b->learners, a->learners_count * sizeof(node_id)) == 0;
 }
 
@@ -306,9 +323,9 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
 
     /* Only one change runs at a time. Until this leader has committed an entry of its term, a change that an earlier
      * leader began may still take effect (R15). */
-    if (is_pending(raft) || !replicate_has_own_term_commit(raft))
+    if (is_change_pending(raft) || !replicate_has_own_term_commit(raft))
         return ERR_CONFIG_PENDING;
-    if (is_equal_target(member_config(raft), target))
+    if (has_same_members(member_config(raft), target))
         return ERR_IGNORED;
 
     struct raft_config next;
@@ -317,8 +334,8 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
     return OK;
 }
 
-/* Whether some voter could lead instead of this node. */
-static bool has_fit_voter(const struct raft *raft)
+/* Whether some voter is not known to be quarantined, and so could lead instead of this node. */
+static bool has_undamaged_voter(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     for (uint8_t i = 0; i < config->voters_count; i++) {
@@ -337,7 +354,7 @@ void member_after_commit(struct raft *raft)
 
     if (member_is_joint(config)) {
         if (!replicate_has_own_term_commit(raft))
-            return;
+            return; /* a leader changes the configuration only after it has committed an entry of its term */
         struct raft_config next;
         member_leave(config, &next);
         propose_config(raft, &next);
@@ -345,6 +362,6 @@ void member_after_commit(struct raft *raft)
     }
     /* A leader that is no longer a voter transfers the leadership, unless all voters are quarantined and so cannot
      * lead. */
-    if (!member_is_voter(config, raft->self) && !raft->leaving && has_fit_voter(raft))
+    if (!member_is_voter(config, raft->self) && !raft->leaving && has_undamaged_voter(raft))
         transfer_leave(raft);
 }

@@ -2,6 +2,20 @@
 /* Collects the entries, packets and results of the next update, and hands them to the driver in raft_take_update. If
  * that update writes to disk, its ticket (the sequence number of the write) will be raft->seq + 1.
  *
+ * Terms:
+ * - The driver (src/node) does all I/O for this module. An update is its next work: entries to write, packets to
+ *   send and entries to apply.
+ * - An outbox holds the content of one update. There are two: one is being filled, while the driver still uses the
+ *   arrays of the other.
+ * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
+ * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
+ * - `boot` is a node's start counter. A reply repeats it, so that the node can ignore replies to an earlier process.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R10 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +23,11 @@
 #include "base/alloc.h"
 #include "raft/internal.h"
 
-enum { OUT_MIN = 4, OUT_KEEP = 64 };
+enum {
+    OUT_MIN = 4,   /* the first capacity of an outbox's arrays */
+    OUT_KEEP = 64, /* arrays of entries or reads up to this capacity are never freed while the outbox is in use */
+    OUT_KEEP_PACKETS = 16 /* the same for packets */
+};
 
 /* Returns the outbox that collects the next update. */
 static struct outbox *filling(struct raft *raft)
@@ -18,7 +36,7 @@ static struct outbox *filling(struct raft *raft)
 }
 
 /* Returns the array, reallocated if it has no space for one more element. */
-static void *grow(void *array, uint32_t count, uint32_t *capacity, size_t size)
+static void *grow_if_full(void *array, uint32_t count, uint32_t *capacity, size_t size)
 {
     if (count < *capacity)
         return array;
@@ -26,7 +44,8 @@ static void *grow(void *array, uint32_t count, uint32_t *capacity, size_t size)
     return alloc_resize(array, *capacity, size);
 }
 
-/* Returns the ticket after which the current term and vote are durable. */
+/* Returns the ticket after which the current term and vote are durable: that of the next update if they must still
+ * be written, else that of their last write. */
 static uint64_t ticket_of_hard_state(const struct raft *raft)
 {
     return raft->hard_dirty ? raft->seq + 1 : raft->hard_seq;
@@ -44,7 +63,7 @@ uint64_t out_ticket_of(const struct raft *raft, raft_index index)
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
 {
     struct outbox *out = filling(raft);
-    out->packets = grow(out->packets, out->packets_count, &out->packets_capacity, sizeof(*out->packets));
+    out->packets = grow_if_full(out->packets, out->packets_count, &out->packets_capacity, sizeof(*out->packets));
     struct raft_packet *ret = &out->packets[out->packets_count++];
     *ret = (struct raft_packet){.slot = raft->options.slot,
                                 .from = raft->self,
@@ -58,6 +77,7 @@ struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
     return ret;
 }
 
+/* Returns the packet flags that tell the leader why this node cannot vote or lead; 0 if it can do both. */
 uint16_t out_unfit_flags(const struct raft *raft)
 {
     uint16_t flags = 0;
@@ -76,6 +96,8 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     ret->to_boot = request->from_boot;
     ret->number = request->number;
     ret->flags |= out_unfit_flags(raft);
+
+    /* Name the unfinished install by its id (session), so that a leader that did not offer it learns of it. */
     if (raft->installing) {
         ret->flags |= RAFT_INSTALLING;
         ret->install.session = raft->install.session;
@@ -83,10 +105,11 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     return ret;
 }
 
+/* Lists an entry in the next update, for the driver to write to the log on disk. */
 void out_entry(struct raft *raft, const struct raft_entry *entry)
 {
     struct outbox *out = filling(raft);
-    out->entries = grow(out->entries, out->entries_count, &out->entries_capacity, sizeof(*out->entries));
+    out->entries = grow_if_full(out->entries, out->entries_count, &out->entries_capacity, sizeof(*out->entries));
     out->entries[out->entries_count++] = *entry;
 }
 
@@ -109,21 +132,24 @@ void out_truncate(struct raft *raft, raft_index from)
         out->truncate_from = from;
 }
 
+/* Lists the result of a linearizable read in the next update. tag is the driver's id of the read. If err is OK, the
+ * driver may serve the read once `index` is applied. */
 void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err)
 {
     struct outbox *out = filling(raft);
-    out->reads = grow(out->reads, out->reads_count, &out->reads_capacity, sizeof(*out->reads));
+    out->reads = grow_if_full(out->reads, out->reads_count, &out->reads_capacity, sizeof(*out->reads));
     out->reads[out->reads_count++] = (struct raft_read_done){tag, index, err};
 }
 
-void out_need(struct raft *raft, const struct progress *p)
+void out_install_need(struct raft *raft, const struct progress *p)
 {
     struct outbox *out = filling(raft);
-    out->installs = grow(out->installs, out->installs_count, &out->installs_capacity, sizeof(*out->installs));
-    out->installs[out->installs_count++] = (struct raft_need){p->peer, p->applied, p->marker, p->ordered};
+    out->installs = grow_if_full(out->installs, out->installs_count, &out->installs_capacity, sizeof(*out->installs));
+    out->installs[out->installs_count++] =
+        (struct raft_need){.peer = p->peer, .applied = p->applied, .session = p->marker, .ordered = p->ordered};
 }
 
-void out_done(struct outbox *out)
+void out_free_arrays(struct outbox *out)
 {
     free(out->entries);
     free(out->packets);
@@ -132,15 +158,16 @@ void out_done(struct outbox *out)
     memset(out, 0, sizeof(*out));
 }
 
-/* Empties the outbox, and releases large arrays after a burst. */
-static void clear(struct outbox *out)
+/* Empties an outbox for the next update. Frees each large array of which the last update used less than a quarter,
+ * so that a burst does not hold memory for ever. */
+static void clear_outbox(struct outbox *out)
 {
     if (out->entries_capacity > OUT_KEEP && out->entries_count < out->entries_capacity / 4) {
         free(out->entries);
         out->entries = NULL;
         out->entries_capacity = 0;
     }
-    if (out->packets_capacity > OUT_MIN * 4 && out->packets_count < out->packets_capacity / 4) {
+    if (out->packets_capacity > OUT_KEEP_PACKETS && out->packets_count < out->packets_capacity / 4) {
         free(out->packets);
         out->packets = NULL;
         out->packets_capacity = 0;
@@ -176,7 +203,7 @@ static raft_index apply_limit(const struct raft *raft)
 }
 
 /* Lists the next entries to apply in the update, as far as apply_max_bytes allows. */
-static void take_apply(struct raft *raft, struct raft_update *update)
+static void hand_out_entries(struct raft *raft, struct raft_update *update)
 {
     raft_index limit = apply_limit(raft);
     update->apply_from = raft->handed + 1;
@@ -203,8 +230,9 @@ bool raft_has_update(const struct raft *raft)
     return apply_limit(raft) != raft->handed;
 }
 
-/* Gives the update a ticket if there is something to write. */
-static void take_ticket(struct raft *raft, const struct outbox *out, struct raft_update *update)
+/* Gives the update a ticket if it has something to write: hard state, entries, or the start (install_in) or end
+ * (installed) of an install. Sets the flags that tell the driver what to write. */
+static void assign_ticket(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     bool has_entries = out->entries_count > 0 || out->truncate_from != 0;
     if (!raft->hard_dirty && !has_entries && !out->install_in && !out->installed)
@@ -221,12 +249,15 @@ static void take_ticket(struct raft *raft, const struct outbox *out, struct raft
 
     if (has_entries)
         update->flags |= RAFT_UPDATE_ENTRIES;
+
+    /* When this write is durable, so is the whole log as it is now. */
     if (has_entries || out->installed)
         raft_log_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
-/* Sets the update's flags for the changes since the last update. */
-static void take_flags(struct raft *raft, const struct outbox *out, struct raft_update *update)
+/* Sets the update's flags for what has changed since the last update: role, leader, configuration, and the start
+ * (install_in) or end (installed) of an install. */
+static void report_changes(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     if (raft->role_changed)
         update->flags |= RAFT_UPDATE_ROLE;
@@ -244,10 +275,10 @@ static void take_flags(struct raft *raft, const struct outbox *out, struct raft_
         update->install_in = out->install;
 }
 
-/* Returns the log position for the promise file, which records what this node has acknowledged. Normally that is the
- * last entry. A node that has lost entries (amnesia) keeps the higher position that it had acknowledged, so that it
- * is still in amnesia after a restart. */
-static struct raft_pos promised(const struct raft *raft)
+/* Returns the log position for the promise file, in which the driver records what this node has acknowledged, to
+ * detect lost writes. Normally that is the last entry. A node that has lost entries keeps the higher position that
+ * it had acknowledged, so that it is still in amnesia after a restart. */
+static struct raft_pos promised_pos(const struct raft *raft)
 {
     struct raft_pos last = raft_log_last(&raft->log), acked = raft->promised;
     bool is_behind = last.term < acked.term || (last.term == acked.term && last.index < acked.index);
@@ -260,13 +291,13 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
     if (raft->replicate_wanted)
         replicate_all(raft);
     if (raft->installs_due)
-        install_list(raft);
+        install_list_needs(raft);
 
     struct outbox *out = filling(raft);
     struct raft_update update = {.term = raft->term,
                                  .vote = raft->vote,
                                  .commit = raft->commit,
-                                 .promised = promised(raft),
+                                 .promised = promised_pos(raft),
                                  .truncate_from = out->truncate_from,
                                  .entries = out->entries,
                                  .packets = out->packets,
@@ -279,12 +310,12 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
                                  .role = raft->role,
                                  .leader = raft->leader};
 
-    take_ticket(raft, out, &update);
-    take_flags(raft, out, &update);
-    take_apply(raft, &update);
+    assign_ticket(raft, out, &update);
+    report_changes(raft, out, &update);
+    hand_out_entries(raft, &update);
 
     /* Switch to the other outbox. The driver uses the arrays of this one until the next update. */
     raft->filling ^= 1;
-    clear(filling(raft));
+    clear_outbox(filling(raft));
     *ret_update = update;
 }

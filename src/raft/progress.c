@@ -6,7 +6,16 @@
  *
  * REPLICATE: APPENDs are sent without waiting, up to a limit of packets and bytes in flight (the window).
  *
- * DELTA and FULL: the peer needs an install, or one is running. No APPENDs are sent. */
+ * DELTA and FULL: the peer needs an install, or one is running. No APPENDs are sent.
+ *
+ * Terms:
+ * - `match` is the last entry that the peer has acknowledged, and `next` is the next entry to send.
+ * - An APPEND is the packet that carries log entries. It is in flight until the peer acknowledges it.
+ * - This module plans only the range of an APPEND. The driver (src/node, which does all I/O) fills in the entries,
+ *   and may take fewer. `unfilled` means that sending waits for the driver to report the real size.
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta). */
 #include "raft/progress.h"
 
 #include <stdlib.h>
@@ -17,6 +26,8 @@
 
 enum { INFLIGHT_MIN = 8 };
 
+/* Creates the record of a peer. session is the id of the record, `last` is the last index of the leader's log, and
+ * tick is the current time. The first probe assumes that the peer has the whole log. */
 void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));
@@ -25,7 +36,9 @@ void progress_init(struct progress *p, node_id peer, uint64_t session, raft_inde
     p->state = RAFT_PROBE;
     p->next = last + 1;
     p->heard_tick = p->confirmed_tick = tick;
-    p->active = true; /* a new peer counts as active in its first CheckQuorum interval */
+    p->active = true; /* the leader's first check for a majority counts a new peer as heard */
+
+    /* Begin to measure how long the peer takes to get the current entries (progress_round). */
     p->round_end = last;
     p->round_tick = tick;
     p->round_ticks = UINT32_MAX;
@@ -37,13 +50,13 @@ void progress_done(struct progress *p)
     memset(p, 0, sizeof(*p));
 }
 
-/* Returns APPEND number i of those in flight; 0 is the oldest. */
+/* Returns APPEND number i of those in flight; 0 is the oldest. They are in a ring whose capacity is a power of two. */
 static struct inflight *inflight_at(const struct progress *p, uint32_t i)
 {
     return &p->inflights[(p->inflight_first + i) & (p->inflight_capacity - 1)];
 }
 
-/* Forgets all APPENDs in flight. */
+/* Empties the list of APPENDs in flight, when the peer enters a new state. */
 static void clear_window(struct progress *p)
 {
     p->inflight_first = p->inflight_count = 0;
@@ -68,8 +81,8 @@ void progress_replicate(struct progress *p)
     p->next = p->match + 1;
 }
 
-/* Forgets the APPENDs in flight that an acknowledgement up to index covers. */
-static void free_window(struct progress *p, raft_index index)
+/* Removes the APPENDs that end at or below index from those in flight, because the peer has acknowledged them. */
+static void drop_acknowledged(struct progress *p, raft_index index)
 {
     while (p->inflight_count > 0 && inflight_at(p, 0)->last <= index) {
         p->inflight_bytes -= inflight_at(p, 0)->bytes;
@@ -83,7 +96,7 @@ static void free_window(struct progress *p, raft_index index)
 
 bool progress_ack(struct progress *p, raft_index index)
 {
-    free_window(p, index);
+    drop_acknowledged(p, index);
     if (index <= p->match)
         return false;
 
@@ -95,6 +108,8 @@ bool progress_ack(struct progress *p, raft_index index)
 
 bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_index base)
 {
+    /* While streaming, a refusal means that an APPEND was lost or the logs differ. It is outdated if the peer has
+     * acknowledged the entry `at`. */
     if (p->state == RAFT_REPLICATE) {
         if (at <= p->match)
             return false;
@@ -146,7 +161,8 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
     p->next = last + 1;
 }
 
-/* Forgets the APPENDs in flight from number i on. They follow a gap, so the peer will refuse them. */
+/* Removes the APPENDs from number i on from those in flight. The APPEND before them was sent with fewer entries than
+ * planned, so they follow a gap, and the peer will refuse them. */
 static void drop_window_from(struct progress *p, uint32_t i)
 {
     for (uint32_t j = i; j < p->inflight_count; j++)
@@ -154,6 +170,7 @@ static void drop_window_from(struct progress *p, uint32_t i)
     p->inflight_count = i;
 }
 
+/* Records that an APPEND was really sent with `count` entries, which end at `last` and have `bytes` of payload. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes)
 {
     p->unfilled = false;
@@ -163,17 +180,17 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
     /* Find the APPEND by its first entry, and replace the planned range and size with the real ones. */
     raft_index first = last + 1 - count;
     for (uint32_t i = p->inflight_count; i-- > 0;) {
-        struct inflight *f = inflight_at(p, i);
-        if (f->first != first)
+        struct inflight *append = inflight_at(p, i);
+        if (append->first != first)
             continue;
-        if (last > f->last)
+        if (last > append->last)
             return; /* this call describes an earlier APPEND that had the same first entry */
 
-        bool is_short = last < f->last;
+        bool is_short = last < append->last;
         p->inflight_bytes += bytes;
-        p->inflight_bytes -= f->bytes;
-        f->bytes = bytes;
-        f->last = last;
+        p->inflight_bytes -= append->bytes;
+        append->bytes = bytes;
+        append->last = last;
 
         /* The driver has sent fewer entries than planned, so the rest must be sent again. */
         if (is_short) {
@@ -185,6 +202,8 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
     }
 }
 
+/* Measures how long the peer takes to catch up. A round ends when the peer has all entries that the leader had at
+ * its start. The next round then begins, with `last`, the leader's last index, as its goal. */
 void progress_round(struct progress *p, raft_index last, uint64_t tick)
 {
     if (p->match < p->round_end)
@@ -196,6 +215,7 @@ void progress_round(struct progress *p, raft_index last, uint64_t tick)
     p->round_tick = tick;
 }
 
+/* For tests: asserts the invariants of the record. */
 void progress_check(const struct progress *p, const struct raft_options *options)
 {
     assert(p->next > p->match);
@@ -203,13 +223,14 @@ void progress_check(const struct progress *p, const struct raft_options *options
     if (p->state != RAFT_REPLICATE)
         assert(p->inflight_count == 0 && p->inflight_bytes == 0);
 
+    /* The APPENDs in flight ascend without overlap, and their sizes add up to inflight_bytes. */
     uint64_t bytes = 0;
-    raft_index above = 0;
+    raft_index previous_last = 0;
     for (uint32_t i = 0; i < p->inflight_count; i++) {
-        const struct inflight *f = inflight_at(p, i);
-        assert(f->first > above && f->last >= f->first && f->last < p->next);
-        above = f->last;
-        bytes += f->bytes;
+        const struct inflight *append = inflight_at(p, i);
+        assert(append->first > previous_last && append->last >= append->first && append->last < p->next);
+        previous_last = append->last;
+        bytes += append->bytes;
     }
     assert(bytes == p->inflight_bytes);
 

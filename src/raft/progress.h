@@ -63,8 +63,9 @@ struct progress {
 void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick);
 void progress_done(struct progress *p);
 
-/* These two enter the state PROBE or REPLICATE, and forget the APPENDs in flight. */
+/* Enters the state PROBE, and empties the list of APPENDs in flight. */
 void progress_probe(struct progress *p);
+/* Enters the state REPLICATE, and empties the list of APPENDs in flight. Sending continues after `match`. */
 void progress_replicate(struct progress *p);
 
 /* Handles an acknowledgement up to index. Returns whether match has increased. */
@@ -73,6 +74,7 @@ bool progress_ack(struct progress *p, raft_index index);
  * which the two logs can match, and base is the base of the leader's log. Returns false if the refusal is outdated. */
 bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_index base);
 
+/* Whether the limit of packets or bytes in flight is reached, so that no more APPENDs may be sent. */
 bool progress_window_full(const struct progress *p, const struct raft_options *options);
 /* Records an APPEND with the entries from first to last. */
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes);

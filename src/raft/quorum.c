@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the index that a majority has reached and the result of a vote, for plain and joint configurations. */
+/* Computes the log index that a majority of a Raft group's voters has reached, and the result of a vote.
+ *
+ * A configuration lists the voters. While they change it can be joint: it then also has voters_old, and needs a
+ * majority of each list. A callback supplies the value of each voter: index_of its index, and ballot_of its vote (1:
+ * yes, -1: no, 0: none yet). */
 #include "raft/quorum.h"
 
 #include "base/check.h"
@@ -24,6 +28,8 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
     return sorted[count / 2];
 }
 
+/* Returns the result of a vote among one list of voters. It is lost as soon as too few voters are left for a
+ * majority. An empty list wins, so that it does not affect the result of quorum_vote. */
 enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quorum_ballot_of *ballot_of,
                                       const void *arg)
 {

@@ -2,6 +2,24 @@
 /* Creates and frees a group, and handles the driver's main events: ticks, finished writes and incoming packets. The
  * term of every packet is checked here (thesis 3.3) before a recv_* function gets the packet.
  *
+ * Terms:
+ * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
+ * - The driver (src/node) reports events to this module, and does all I/O for it.
+ * - A tick is the unit of time of the timers.
+ * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
+ *   durable.
+ * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
+ * - The log is known to equal the leader's up to the index `verified`.
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - log.floor is the applied index, or the log's base if that is higher. Only above it are the sizes of entries
+ *   known.
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R19 name the safety rules in src/raft/README.md. */
 #include "raft/raft.h"
 
@@ -16,6 +34,7 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
     *options = (struct raft_options){.slot = slot,
                                      .self = self,
                                      .boot = boot,
+                                     /* A simple hash, so that each replica gets its own random timeouts. */
                                      .seed = (uint64_t)slot * 0x9e3779b97f4a7c15u + self * 31 + boot,
                                      .heartbeat_ticks = 3,
                                      .election_ticks = 15,
@@ -31,8 +50,9 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
                                      .disk_low_mb = 1024};
 }
 
-/* Loads the stored configurations. */
-static void boot_configs(struct raft *raft, const struct raft_boot *boot)
+/* Loads the configurations (lists of members) that were on disk when the node started. That is no change which the
+ * driver must be told of. */
+static void load_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
     for (uint32_t i = 0; i < boot->configs_count; i++)
@@ -41,10 +61,10 @@ static void boot_configs(struct raft *raft, const struct raft_boot *boot)
     raft->config_changed = false;
 }
 
-/* Compares term, vote and log with the promise file, which records what this node has acknowledged. If the disk has
- * lost any of that, or the log is damaged (suspect_log), the node starts in amnesia: it neither votes nor counts
- * towards a majority (R19). A lost term or vote is restored from the file. */
-static void boot_promise(struct raft *raft, const struct raft_boot *boot)
+/* At the start, compares term, vote and log with the promise file, in which the driver records what this node has
+ * acknowledged. If the disk has lost any of that, or the log is damaged (suspect_log), the node starts in amnesia
+ * (R19). A lost term or vote is restored from the file. */
+static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;
     bool vote_differs = boot->promised_vote != 0 && raft->vote != boot->promised_vote;
@@ -74,16 +94,16 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->options = *options;
     raft->self = options->self;
     raft->rng = rng_of(options->seed);
-    raft->tick = 1;
+    raft->tick = 1; /* in the fields that record a tick, 0 means never */
     raft->may_lead = RAFT_LEAD_YES;
-    raft->disk_free_mb = UINT32_MAX;
+    raft->disk_free_mb = UINT32_MAX; /* plenty, until the driver reports the real value */
 
     /* Restore the state on disk. The applied index can be beyond the log only during an install, or after damage. */
     raft->term = boot->term;
     raft->vote = boot->vote;
     raft_log_init(&raft->log, boot);
-    bool bad_applied = boot->applied > boot->last;
-    raft->applied = bad_applied ? raft->log.floor : boot->applied;
+    bool is_applied_beyond_log = boot->applied > boot->last;
+    raft->applied = is_applied_beyond_log ? raft->log.floor : boot->applied;
     raft->handed = raft->applied;
     /* The entries up to log.floor (those compacted or applied) are committed, even if the stored commit index is
      * lower (R8). */
@@ -92,7 +112,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
         raft->commit = raft->log.floor;
     raft->verified = raft->commit;
 
-    boot_configs(raft, boot);
+    load_configs(raft, boot);
 
     /* Find out what keeps this replica from leading or voting. */
     raft->quarantined = boot->quarantined;
@@ -100,9 +120,9 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
         raft->installing = true;
         raft->install = boot->install;
     }
-    boot_promise(raft, boot);
-    if (bad_applied && !raft->installing)
-        raft->amnesia = raft->suspect = true; /* the applied index is beyond the log: rows or log are damaged */
+    detect_amnesia(raft, boot);
+    if (is_applied_beyond_log && !raft->installing)
+        raft->amnesia = raft->suspect = true; /* the rows or the log are damaged */
 
     state_reset_timer(raft);
     return raft;
@@ -117,9 +137,9 @@ void raft_free(struct raft *raft)
     free(raft->peers);
     free(raft->configs);
     raft_log_done(&raft->log);
-    read_done_all(raft);
-    out_done(&raft->out[0]);
-    out_done(&raft->out[1]);
+    read_free_arrays(raft);
+    out_free_arrays(&raft->out[0]);
+    out_free_arrays(&raft->out[1]);
     free(raft);
 }
 
@@ -158,7 +178,7 @@ void raft_slept(struct raft *raft, uint64_t ticks)
 void raft_campaign(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER)
-        election_start(raft, true, false);
+        election_start(raft, /* pre */ true, /* transfer */ false);
 }
 
 void raft_forget_leader(struct raft *raft)
@@ -228,15 +248,15 @@ static bool is_reply(enum raft_packet_kind kind)
 }
 
 /* Whether only a leader sends packets of this kind. */
-static bool is_of_leader(enum raft_packet_kind kind)
+static bool is_leader_only(enum raft_packet_kind kind)
 {
     return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL || kind == RAFT_TAKE_OVER;
 }
 
 /* Whether a packet must be ignored because it is misaddressed, replies to an earlier run of this process, or is a
- * reply from a non-member (R20). A READ_REPLY is exempt from the last test, because its leader may not be in this
+ * reply from a non-member (R20). A READ_REPLY may come from a non-member, because the leader may not be in this
  * node's configuration yet. recv_read_reply accepts it only if it matches a pending read. */
-static bool is_foreign(const struct raft *raft, const struct raft_packet *packet)
+static bool is_stray(const struct raft *raft, const struct raft_packet *packet)
 {
     if (packet->slot != raft->options.slot || packet->to != raft->self)
         return true;
@@ -267,6 +287,7 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     if (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE))
         return ERR_IGNORED;
 
+    /* The reply repeats the fields that identify the request. out_reply adds the current term. */
     struct raft_packet *reply = out_reply(raft, kind, packet);
     reply->flags |= RAFT_REFUSED;
     reply->pos = packet->pos;
@@ -274,9 +295,9 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     return OK;
 }
 
-/* Adopts the packet's term if it is higher. Pre-vote requests and granted pre-votes do not change the term. Returns
- * false for a vote or pre-vote request that must be ignored: this node is in amnesia, or it has an active leader and
- * the request is not part of a leadership transfer. */
+/* Makes this node a follower in the packet's term, if that term is higher. Returns whether the packet is to be
+ * handled. That is false only for a vote or pre-vote request, if this node is in amnesia, or if it has an active
+ * leader that has not asked for the election (RAFT_TRANSFER). */
 static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
@@ -295,7 +316,7 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
         return true;
 
     /* The packet has a higher term, so this node becomes a follower (thesis 3.3). */
-    bool sender_leads = is_of_leader(packet->kind) && packet->kind != RAFT_TAKE_OVER;
+    bool sender_leads = is_leader_only(packet->kind) && packet->kind != RAFT_TAKE_OVER;
     state_become_follower(raft, packet->term, sender_leads ? packet->from : 0);
     return true;
 }
@@ -336,7 +357,7 @@ static enum err dispatch(struct raft *raft, const struct raft_packet *packet)
 
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
 {
-    if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_foreign(raft, packet))
+    if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_stray(raft, packet))
         return ERR_IGNORED;
 
     if (packet->term < raft->term)
@@ -344,8 +365,9 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
     if (!adopt_term(raft, packet))
         return ERR_IGNORED;
 
-    /* A term has at most one leader (thesis 3.4), so a packet of a second one is impossible without a fault. */
-    bool sender_leads = is_of_leader(packet->kind) && packet->term == raft->term;
+    /* A term has at most one leader (thesis 3.4). So ignore a packet that claims a second leader of this term: only
+     * a fault can cause it. */
+    bool sender_leads = is_leader_only(packet->kind) && packet->term == raft->term;
     bool another_leads = raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from);
     if (sender_leads && another_leads)
         return ERR_IGNORED;

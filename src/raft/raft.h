@@ -1,18 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Raft for one group. The driver (src/node) calls a function for each event: a tick, a packet, a proposal, a
- * finished write. Then it takes an update, which lists the entries to write, the packets to send, and the entries to
- * apply.
+/* Raft for one group: the replicas of one slot, which is a shard of the data. The driver (src/node) calls a function
+ * for each event: a tick of its timer, a packet, a proposal, a finished write. Then it takes an update, which lists
+ * the entries to write, the packets to send, and the entries to apply.
  *
  * The algorithm is that of Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014; comments refer to its
  * sections ("thesis 3.5") and to the safety rules in src/raft/README.md ("R2"). The module is deterministic: it has
  * no clock, I/O or threads, and the same options, stored state (struct raft_boot) and events give the same updates.
  * One thread owns a group.
  *
- * A ticket is the sequence number of an update's disk write; the driver reports it when the write is durable. The
- * start counter (`boot`) of a node grows with each start of its process. An install brings a replica up to date with
- * database rows instead of log entries. A node is in amnesia while it lacks log entries or votes that it had
- * acknowledged; it then neither votes nor counts towards a majority. A replica is quarantined if its rows are
- * damaged. */
+ * Terms:
+ * - A ticket is the sequence number of an update's disk write. The driver reports it when the write is durable.
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged. */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
 
@@ -190,10 +194,12 @@ struct raft_status {
 struct raft *raft_new(const struct raft_options *options, const struct raft_boot *boot);
 void raft_free(struct raft *raft);
 
+/* Whether raft_take_update would return any work. */
 bool raft_has_update(const struct raft *raft);
 /* Returns the work that has accumulated since the last update. The driver must carry out each update completely, and
  * in order. */
 void raft_take_update(struct raft *raft, struct raft_update *ret_update);
+/* Copies the state of the group, for reports and for the driver's decisions. */
 void raft_status(const struct raft *raft, struct raft_status *ret_status);
 enum raft_role raft_role(const struct raft *raft);
 raft_term raft_current_term(const struct raft *raft);
@@ -217,8 +223,9 @@ void raft_tick(struct raft *raft, unsigned ticks);
 /* Reports ticks during which the group did not run, for example because the machine was suspended. They do not count
  * towards timeouts, but they do add to stale_ticks. */
 void raft_slept(struct raft *raft, uint64_t ticks);
-void raft_campaign(struct raft *raft);      /* starts an election now */
-void raft_forget_leader(struct raft *raft); /* the leader's process has ended: start an election soon */
+void raft_campaign(struct raft *raft); /* starts an election now */
+void raft_forget_leader(
+    struct raft *raft); /* reports that the leader's process has ended, so an election starts soon */
 /* For tests: sets the election timeout; 0: random again. */
 void raft_pin_timeout(struct raft *raft, uint32_t ticks);
 /* Reports that packets to the peer were dropped. The leader probes the peer again, and cancels a transfer of

@@ -11,6 +11,19 @@
  * this read, as a reply to a heartbeat would. If the two nodes are a majority, as with three voters, the leader
  * answers without a round.
  *
+ * Terms:
+ * - The result of a read is a log index. The driver (src/node, which does all I/O) serves the read once that index
+ *   is applied. It gets the result in an update, with the tag by which it has named the read.
+ * - On the leader, `running` has the reads of the current round, and `gathering` those that wait for the next one.
+ *   On a follower, `forwards` has the reads that it has sent to the leader, oldest first.
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R16 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
@@ -18,8 +31,9 @@
 #include "base/alloc.h"
 #include "raft/internal.h"
 
-/* Reports the result of a read: in the next update if this node asked, else in a READ_REPLY. */
-static void answer(struct raft *raft, const struct read_wait *wait, raft_index index, enum err err)
+/* Reports the result of a read: in the next update if this node asked, else in a READ_REPLY to the node that did.
+ * That packet has the index in its field `commit`. */
+static void answer_read(struct raft *raft, const struct read_wait *wait, raft_index index, enum err err)
 {
     if (wait->from == raft->self) {
         out_read(raft, wait->tag, index, err);
@@ -34,8 +48,9 @@ static void answer(struct raft *raft, const struct read_wait *wait, raft_index i
         reply->flags |= RAFT_REFUSED;
 }
 
-/* Returns the number of the last round of heartbeats that the voter has answered. */
-static uint64_t number_of(const void *arg, node_id voter)
+/* Callback for quorum_index. Returns the number of the last round of heartbeats that the voter has answered. This
+ * node counts as having answered every round. */
+static uint64_t answered_round_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     if (voter == raft->self)
@@ -45,9 +60,9 @@ static uint64_t number_of(const void *arg, node_id voter)
 }
 
 /* Whether a majority has answered the heartbeats of the running round. */
-static bool is_confirmed(const struct raft *raft)
+static bool is_round_confirmed(const struct raft *raft)
 {
-    return quorum_index(member_config(raft), number_of, raft) >= raft->reads.round_number;
+    return quorum_index(member_config(raft), answered_round_of, raft) >= raft->reads.round_number;
 }
 
 /* Starts a round of heartbeats for the reads that have gathered, and notes the commit index for them. */
@@ -67,7 +82,7 @@ static void start_round(struct raft *raft)
 
     reads->round_number = ++reads->number;
     reads->round_index = raft->commit;
-    if (!is_confirmed(raft)) /* send the round's heartbeats now, not at the next tick */
+    if (!is_round_confirmed(raft)) /* send the round's heartbeats now, not at the next tick */
         replicate_heartbeats(raft);
     else /* the only voter needs no heartbeats, but a learner cannot serve its read until it knows the commit index */
         raft_send_commit(raft);
@@ -86,10 +101,10 @@ void read_advance(struct raft *raft)
     /* This loops because a round can be confirmed as soon as it starts, if this node is the only voter. */
     for (;;) {
         if (reads->running_count > 0) {
-            if (!is_confirmed(raft))
+            if (!is_round_confirmed(raft))
                 return;
             for (uint32_t i = 0; i < reads->running_count; i++)
-                answer(raft, &reads->running[i], reads->round_index, OK);
+                answer_read(raft, &reads->running[i], reads->round_index, OK);
             reads->running_count = 0;
         }
 
@@ -99,8 +114,9 @@ void read_advance(struct raft *raft)
     }
 }
 
-/* On the leader, queues a read for the next round. */
-static enum err gather(struct raft *raft, struct read_wait wait)
+/* On the leader, queues a read for the next round, and starts that round if it can. Returns ERR_BUSY if too many
+ * reads are queued. */
+static enum err queue_read(struct raft *raft, struct read_wait wait)
 {
     struct raft_reads *reads = &raft->reads;
     if (reads->gathering_count >= RAFT_READS_MAX)
@@ -114,7 +130,7 @@ static enum err gather(struct raft *raft, struct read_wait wait)
 }
 
 /* On a follower, asks the leader for a read index. */
-static enum err forward(struct raft *raft, uint64_t tag)
+static enum err forward_read(struct raft *raft, uint64_t tag)
 {
     struct raft_reads *reads = &raft->reads;
     if (reads->forwards_count >= RAFT_READS_MAX)
@@ -136,13 +152,14 @@ enum err raft_read(struct raft *raft, uint64_t tag)
         return ERR_UNREADY;
 
     if (raft->role == RAFT_LEADER)
-        return gather(raft, (struct read_wait){raft->self, raft->options.boot, tag});
+        return queue_read(raft, (struct read_wait){raft->self, raft->options.boot, tag});
     if (raft->leader == 0)
         return ERR_NO_LEADER;
-    return forward(raft, tag);
+    return forward_read(raft, tag);
 }
 
-/* Returns 1 if the voter is the sender or the receiver of the READ request `arg`, else 0. */
+/* Callback for quorum_index. Returns 1 if the voter is the sender or the receiver of the READ request `arg`, else 0.
+ * So quorum_index returns 1 only if these two nodes are a majority. */
 static uint64_t is_in_pair(const void *arg, node_id voter)
 {
     const struct raft_packet *request = arg;
@@ -161,27 +178,31 @@ static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *r
     return quorum_index(member_config(raft), is_in_pair, request) > 0;
 }
 
+/* Handles a follower's READ request. Answers at once if the request itself confirms the leadership, and otherwise
+ * after a round. A node that does not lead refuses. */
 enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 {
     struct read_wait wait = {packet->from, packet->from_boot, packet->number};
     if (raft->role != RAFT_LEADER) {
-        answer(raft, &wait, 0, ERR_NO_LEADER);
+        answer_read(raft, &wait, 0, ERR_NO_LEADER);
         return OK;
     }
 
     if (replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
-        answer(raft, &wait, raft->commit, OK);
+        answer_read(raft, &wait, raft->commit, OK);
         /* Send the commit index now: the follower serves the read only after it has applied this index. */
         raft->sends_commit = raft->replicate_wanted = true;
         return OK;
     }
 
     /* The read must wait for a round of heartbeats. It is refused if too many reads are waiting. */
-    if (gather(raft, wait) != OK)
-        answer(raft, &wait, 0, ERR_NO_LEADER);
+    if (queue_read(raft, wait) != OK)
+        answer_read(raft, &wait, 0, ERR_NO_LEADER);
     return OK;
 }
 
+/* On a follower, passes the leader's answer to the driver, and removes the read from `forwards`. The reply has the
+ * read's index in its field `commit`. */
 enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_reads *reads = &raft->reads;
@@ -205,9 +226,9 @@ void read_refuse_all(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->running_count; i++)
-        answer(raft, &reads->running[i], 0, ERR_NO_LEADER);
+        answer_read(raft, &reads->running[i], 0, ERR_NO_LEADER);
     for (uint32_t i = 0; i < reads->gathering_count; i++)
-        answer(raft, &reads->gathering[i], 0, ERR_NO_LEADER);
+        answer_read(raft, &reads->gathering[i], 0, ERR_NO_LEADER);
     reads->running_count = reads->gathering_count = 0;
 }
 
@@ -219,7 +240,8 @@ void read_refuse_forwards(struct raft *raft)
     reads->forwards_count = 0;
 }
 
-/* Fails forwarded reads that are older than an election timeout, because the request or its reply was probably lost. */
+/* Called on each tick. Fails forwarded reads that are older than an election timeout, because the request or its
+ * reply was probably lost. */
 void read_tick(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
@@ -235,7 +257,7 @@ void read_tick(struct raft *raft)
     memmove(reads->forwards, reads->forwards + gone, reads->forwards_count * sizeof(*reads->forwards));
 }
 
-void read_done_all(struct raft *raft)
+void read_free_arrays(struct raft *raft)
 {
     free(raft->reads.running);
     free(raft->reads.gathering);

@@ -4,13 +4,32 @@
  * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so
  * they are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
  *
+ * Terms:
+ * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
+ *   packets to send and entries to apply. The out_* functions add to the next update.
+ * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
+ *   the peer has acknowledged, and `next` is the next entry to send.
+ * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
+ *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
+ * In an APPEND, `pos` is the entry before those that it carries.
+ *
  * Labels such as R2 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
 /* If the driver has not called raft_filled after this many heartbeat replies, the leader probes the peer again. */
 enum { UNFILLED_BEATS_MAX = 5 };
 
-/* Whether the entries of an APPEND are consecutive, and have valid terms, kinds and configurations. */
+/* Whether the entries of an APPEND have consecutive indexes, valid kinds and configurations, and terms that neither
+ * decrease nor exceed the sender's. */
 static bool has_valid_entries(const struct raft_packet *packet)
 {
     raft_term term = packet->pos.term;
@@ -29,9 +48,9 @@ static bool has_valid_entries(const struct raft_packet *packet)
     return packet->pos.term <= packet->term;
 }
 
-/* Returns the last entry that this node is about to apply, or 0. Replies carry this index, so that the leader delays
- * an install until the node has applied its own log (install.c). */
-static raft_index applying_to(const struct raft *raft)
+/* Returns the last entry that this node can apply and has not applied yet, or 0. Replies carry this index, so that
+ * the leader delays an install until the node has applied its own log, and so needs fewer rows (install.c). */
+static raft_index last_to_apply(const struct raft *raft)
 {
     raft_index last = MIN(raft->commit, raft->log.durable);
     bool can_apply = !raft->installing && !raft->suspect && !raft->quarantined;
@@ -39,7 +58,7 @@ static raft_index applying_to(const struct raft *raft)
 }
 
 /* Acknowledges the log up to index. The reply is sent once those entries are durable. */
-static void ack(struct raft *raft, const struct raft_packet *request, raft_index index)
+static void acknowledge(struct raft *raft, const struct raft_packet *request, raft_index index)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
     reply->pos = (struct raft_pos){raft_log_term(&raft->log, index), index};
@@ -47,17 +66,18 @@ static void ack(struct raft *raft, const struct raft_packet *request, raft_index
 }
 
 /* Refuses an APPEND. hint is the last entry at which this log can match the leader's. */
-static void refuse(struct raft *raft, const struct raft_packet *request, struct raft_pos hint)
+static void refuse_append(struct raft *raft, const struct raft_packet *request, struct raft_pos hint)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
     reply->flags |= RAFT_REFUSED;
-    reply->commit = applying_to(raft);
+    reply->commit = last_to_apply(raft);
     reply->pos = request->pos;
     reply->hint = hint;
     if (raft->suspect)
         reply->flags |= RAFT_INSTALLING; /* with install.session 0, this flag asks the leader for a full install */
 }
 
+/* log.floor is the last applied entry, so this measures the entries that are committed and not applied. */
 bool raft_has_backlog(const struct raft *raft)
 {
     return raft_log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
@@ -67,11 +87,12 @@ bool raft_has_backlog(const struct raft *raft)
  * towards the limit: uncommitted entries cannot be applied, and may need later entries to become committed. */
 static bool is_overloaded(const struct raft *raft)
 {
-    raft_index unapplied = raft->commit - raft->log.floor;
+    raft_index unapplied = raft->commit - raft->log.floor; /* log.floor is the last applied entry */
     return unapplied >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
 }
 
-/* Removes the uncommitted entries from `from` on, and their configurations. */
+/* Removes the uncommitted entries from `from` on, because they conflict with the leader's log: from the disk, from
+ * the log in memory, and from the list of configurations. */
 static void truncate(struct raft *raft, raft_index from)
 {
     assert(from > raft->commit);
@@ -79,12 +100,12 @@ static void truncate(struct raft *raft, raft_index from)
     out_truncate(raft, from);
     raft_log_truncate(&raft->log, from);
     member_truncate(raft, from);
-    if (raft->verified >= from)
+    if (raft->verified >= from) /* a safeguard: the assertion above excludes this case */
         raft->verified = from - 1;
 }
 
 /* Appends one of the leader's entries to the log, and lists it for writing. */
-static void take_entry(struct raft *raft, const struct raft_entry *entry)
+static void append_entry(struct raft *raft, const struct raft_entry *entry)
 {
     raft_log_append(&raft->log, entry->pos.term, entry->size_bytes);
     out_entry(raft, entry);
@@ -92,8 +113,9 @@ static void take_entry(struct raft *raft, const struct raft_entry *entry)
         member_push(raft, entry->pos, entry->config);
 }
 
-/* Skips entries that the log has, truncates the log at the first entry with another term, and appends the rest
- * (R17E). Returns the last index that now matches the leader's log. */
+/* Adds the entries of an APPEND to the log. Skips entries that the log has, truncates the log at the first entry
+ * with another term, and appends the rest (R17E). An overloaded follower only skips. Returns the last index that now
+ * matches the leader's log. */
 static raft_index merge_entries(struct raft *raft, const struct raft_packet *packet)
 {
     raft_index end = packet->pos.index;
@@ -112,7 +134,7 @@ static raft_index merge_entries(struct raft *raft, const struct raft_packet *pac
             return end;
         if (entry->pos.index <= raft->log.last)
             truncate(raft, entry->pos.index);
-        take_entry(raft, entry);
+        append_entry(raft, entry);
         end = entry->pos.index;
     }
     return end;
@@ -124,21 +146,22 @@ static void follow_commit(struct raft *raft, raft_index commit)
     state_set_commit(raft, MIN(commit, raft->verified));
 }
 
-/* Enters amnesia (no votes, not counted in majorities) if the leader reports that this log lacks an entry that this
- * node had acknowledged (R19). */
-static void hear_forgot(struct raft *raft, const struct raft_packet *packet)
+/* Enters amnesia if the leader reports, with RAFT_FORGOT, that this log lacks the entry packet->hint, which this
+ * node had acknowledged (R19). raft->promised keeps that entry, because amnesia lasts until the log has it again. */
+static void enter_amnesia_if_told(struct raft *raft, const struct raft_packet *packet)
 {
     if (!(packet->flags & RAFT_FORGOT) || packet->hint.index <= raft->log.durable)
         return;
     if (raft->amnesia && packet->hint.index <= raft->promised.index)
-        return;
+        return; /* this node knows of the loss already */
 
     raft->amnesia = true;
     raft->promised = packet->hint;
     raft->hard_dirty = true; /* forces a write, which stores `promised` for the next start */
 }
 
-/* Whether an install has ended, and the driver has not yet taken the update that stores its result. */
+/* Whether an install has ended, and the driver has not yet taken the update that stores its result. APPENDs are
+ * ignored until it has. */
 static bool is_install_unwritten(const struct raft *raft)
 {
     return raft->out[raft->filling].installed;
@@ -154,17 +177,18 @@ static bool has_entry(const struct raft_log *log, struct raft_pos pos)
     return raft_log_term(log, pos.index) == pos.term;
 }
 
+/* On a follower, handles an APPEND: adds its entries if they continue this log, and acknowledges or refuses it. */
 enum err recv_append(struct raft *raft, const struct raft_packet *packet)
 {
     if (!has_valid_entries(packet) || is_install_unwritten(raft))
         return ERR_IGNORED;
 
     state_hear_leader(raft, packet);
-    hear_forgot(raft, packet);
+    enter_amnesia_if_told(raft, packet);
 
     /* Nothing is appended during an install (R17B), or to a damaged log. */
     if (raft->installing || raft->suspect) {
-        refuse(raft, packet, raft_log_last(&raft->log));
+        refuse_append(raft, packet, raft_log_last(&raft->log));
         return OK;
     }
 
@@ -172,13 +196,13 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
      * to continue after them. */
     raft_index before = packet->pos.index;
     if (before < raft->commit) {
-        ack(raft, packet, raft->commit);
+        acknowledge(raft, packet, raft->commit);
         return OK;
     }
     /* Refuse unless this log has the entry before the new ones, with the term that the leader names (R17D). If it
      * has, the two logs are equal up to that entry (thesis 3.5). */
     if (!has_entry(&raft->log, packet->pos)) {
-        refuse(raft, packet, raft_log_find_hint(&raft->log, before, packet->pos.term));
+        refuse_append(raft, packet, raft_log_find_hint(&raft->log, before, packet->pos.term));
         return OK;
     }
     if (before > raft->log.last || before < raft->log.floor)
@@ -191,29 +215,33 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     state_check_amnesia(raft);
     /* Send no reply if entries were left out because of overload. The leader tries again after a heartbeat. */
     if (end == before + packet->entries_count)
-        ack(raft, packet, raft->verified);
+        acknowledge(raft, packet, raft->verified);
     return OK;
 }
 
+/* On a follower, handles a HEARTBEAT: restarts the election timer, adopts the commit index, and replies. */
 enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
 {
     state_hear_leader(raft, packet);
-    hear_forgot(raft, packet);
+    enter_amnesia_if_told(raft, packet);
     if (!raft->installing && !raft->suspect) {
         follow_commit(raft, packet->commit);
         state_hear_commit(raft, packet);
     }
 
+    /* Each node sends its own clock (`tick`) and repeats that of the other (`echo`). From the echo, the receiver
+     * learns how old the packet can be. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
-    reply->commit = applying_to(raft);
+    reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
     reply->echo = packet->tick;
     return OK;
 }
 
 /* ---- replies, on the leader ------------------------------------------------------------------------ */
-/* Handles a restart of the peer: packets in flight are lost. */
-static void hear_boot(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+/* Handles the first reply that the leader gets from a process of the peer; does nothing for later ones. If the peer
+ * has restarted, the packets in flight are lost, so it is probed again. */
+static void note_peer_start(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     if (p->boot == packet->from_boot)
         return;
@@ -221,7 +249,7 @@ static void hear_boot(struct raft *raft, struct progress *p, const struct raft_p
     bool restarted = p->boot != 0;
     p->boot = packet->from_boot;
     p->accepted = false; /* the peer may have lost its record of the install: offer it again */
-    p->settled = 0;      /* if the peer still reports an install, that install is unfinished */
+    p->settled = 0;      /* an install that the new process reports is unfinished, even if it had succeeded */
     p->applied = packet->applied;
     p->peer_tick = 0;
 
@@ -235,9 +263,10 @@ static void hear_boot(struct raft *raft, struct progress *p, const struct raft_p
     }
 }
 
-/* Updates the peer's progress from the flags of its reply. Requests an install if the peer reports one that this
- * leader did not offer, or asks for one. */
-static void hear_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+/* Updates the peer's progress record from the flags of its reply. Asks the driver for an install if the peer
+ * requests one, or reports an unfinished one that this leader did not offer. p->marker is the id (session) of the
+ * install that the peer reports, and p->settled that of its last successful one. */
+static void note_reply_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->amnesia = packet->flags & RAFT_AMNESIA;
     p->damaged = packet->flags & RAFT_DAMAGED;
@@ -245,6 +274,7 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
     if (p->amnesia)
         p->forgot = false; /* the peer now knows that it has lost entries */
 
+    /* The peer reports no install. Only a reply to a heartbeat also changes the leader's plans for one. */
     if (!(packet->flags & RAFT_INSTALLING)) {
         p->marker = 0;
         if (packet->kind != RAFT_HEARTBEAT_REPLY)
@@ -262,7 +292,7 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
     p->marker = packet->install.session;
     bool is_settled = p->marker != 0 && p->marker == p->settled;
     if (!p->offered && !p->needs_install && !is_settled)
-        replicate_need_install(raft, p, p->marker == 0);
+        replicate_need_install(raft, p, /* ordered: a full install */ p->marker == 0);
 }
 
 struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *packet)
@@ -274,7 +304,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     struct progress *p = member_peer(raft, packet->from);
     if (p == NULL || packet->from_boot < p->boot)
         return NULL;
-    hear_boot(raft, p, packet);
+    note_peer_start(raft, p, packet);
 
     p->active = true;
     p->heard_tick = raft->tick;
@@ -282,10 +312,12 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     p->disk_free_mb = packet->disk_free_mb;
     if (packet->applied > p->applied)
         p->applied = packet->applied;
+
+    /* In a heartbeat reply or a refusal of an APPEND, `commit` is the last entry that the peer is about to apply. */
     p->is_applying = packet->commit > packet->applied;
 
     bool had_lost_entries = p->amnesia || p->forgot;
-    hear_flags(raft, p, packet);
+    note_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
     if (!has_recovered)
         return p;
@@ -293,10 +325,12 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     return member_peer(raft, packet->from); /* the commit may have reallocated raft->peers */
 }
 
-/* Handles a refused APPEND. If the peer refuses an entry that it had acknowledged before a restart, it has lost
- * entries, and maybe votes, and no longer counts towards a majority (R19). */
-static void hear_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+/* On the leader, handles a refused APPEND: moves `next` back to where the two logs can match. packet->hint is the
+ * peer's guess of that entry. */
+static void handle_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
+    /* If the peer refuses an entry that it had acknowledged before a restart, it has lost entries, and maybe votes.
+     * It then no longer counts towards a majority (R19). */
     bool answers_probe = p->state == RAFT_PROBE && packet->pos.index == p->next - 1;
     bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
     bool has_restarted = p->boot > p->match_boot;
@@ -309,24 +343,26 @@ static void hear_refusal(struct raft *raft, struct progress *p, const struct raf
     /* Find the last entry of this log that can match the peer's hint. If the hint is below the base, use it as it
      * is: `next` then falls below the base too, and replicate_peer starts an install. */
     struct raft_pos hint = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
-    raft_index at = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
-    if (progress_refuse(p, packet->pos.index, at, raft->log.base.index))
+    raft_index may_match = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
+    if (progress_refuse(p, packet->pos.index, may_match, raft->log.base.index))
         raft->replicate_wanted = true;
 }
 
-/* Handles a peer's acknowledgement up to index: resumes streaming if the peer was probed or has caught up, and
- * advances the commit index and a transfer of leadership. */
-static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
+/* On the leader, handles a peer's acknowledgement up to index. Resumes streaming if the peer was probed or has
+ * caught up. Advances the commit index, and a transfer of the leadership that waits for this peer. */
+static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
-    bool moved = progress_ack(p, index);
-    if (index >= p->match) /* the restarted peer has confirmed `match` only if it acknowledges that much */
+    bool match_grew = progress_ack(p, index);
+
+    /* Record which process of the peer has confirmed `match`, so that handle_refusal can detect lost entries. */
+    if (index >= p->match)
         p->match_boot = p->boot;
 
     /* A probe has succeeded if the peer acknowledges at least `match`. An install is unnecessary if the peer turns
-     * out to have all entries up to the base. */
-    bool probe_succeeded = p->state == RAFT_PROBE && (moved || index == p->match);
+     * out to have all entries up to the base, unless a full one is required (`ordered`). */
+    bool probe_succeeded = p->state == RAFT_PROBE && (match_grew || index == p->match);
     bool awaits_install = p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL;
-    bool caught_up = awaits_install && moved && !p->ordered && p->match >= raft->log.base.index;
+    bool caught_up = awaits_install && match_grew && !p->ordered && p->match >= raft->log.base.index;
     if (caught_up) {
         p->offered = p->accepted = p->needs_install = false;
         p->failures = 0;
@@ -336,37 +372,40 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
     raft->replicate_wanted = true;
     progress_round(p, raft->log.last, raft->tick);
 
-    if (moved) {
+    if (match_grew) {
         replicate_advance_commit(raft);
         transfer_advance(raft);
     }
 }
 
+/* On the leader, handles the acknowledgement or refusal of an APPEND. Its `number` must be the id (session) of the
+ * progress record; otherwise it is from before the peer was removed and added again (R20). */
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
     if (p == NULL || packet->number != p->session)
         return ERR_IGNORED;
 
-    /* A peer that refuses because of an install says nothing about its log. hear_flags has handled that case. */
+    /* A peer that refuses because of an install says nothing about its log. note_reply_flags has handled that case. */
     if (packet->flags & RAFT_REFUSED) {
         if (!(packet->flags & RAFT_INSTALLING))
-            hear_refusal(raft, p, packet);
+            handle_refusal(raft, p, packet);
         return OK;
     }
 
     if (packet->pos.index > raft->log.last)
         return ERR_IGNORED;
-    hear_ack(raft, p, packet->pos.index);
+    handle_ack(raft, p, packet->pos.index);
     return OK;
 }
 
 /* Restarts replication to a peer that has answered a heartbeat, in case APPENDs or their replies were lost. If
  * entries are unacknowledged, sends an empty APPEND after the last of them, which the peer acknowledges or refuses. */
-static void probe_again(struct raft *raft, struct progress *p)
+static void resume_replication(struct raft *raft, struct progress *p)
 {
     if (p->state == RAFT_REPLICATE && p->unfilled) {
-        /* The driver may still be reading the entries from disk. Give up after some heartbeats. */
+        /* Sending waits for the driver to report the size of the last APPEND. The driver may still be reading its
+         * entries from disk, so give up only after some heartbeats. */
         if (++p->unfilled_beats < UNFILLED_BEATS_MAX)
             return;
         p->next = p->match + 1;
@@ -393,6 +432,8 @@ static void probe_again(struct raft *raft, struct progress *p)
     }
 }
 
+/* On the leader, handles the reply to a heartbeat: notes that the peer follows this leader, resumes replication to
+ * it, and counts the reply for waiting reads. */
 enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
@@ -405,7 +446,7 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     if (packet->echo > p->confirmed_tick && packet->echo <= raft->tick)
         p->confirmed_tick = packet->echo;
 
-    probe_again(raft, p);
+    resume_replication(raft, p);
 
     /* The reply also counts for the round of heartbeats that confirms reads (read.c), unless the peer has lost
      * entries (R19). */

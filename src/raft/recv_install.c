@@ -11,6 +11,20 @@
  * A repeated or late offer must not start a finished install again. The sessions of a leader increase, so an offer
  * is ignored if its session is not higher than the last one in this term.
  *
+ * Terms:
+ * - The leader offers an install in an INSTALL packet. Its session is its id. A full install sends all rows, and a
+ *   delta those that have changed since the index offer->base. An ordered install must be accepted even if the log
+ *   has its target.
+ * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
+ *   packets to send and entries to apply. The out_* functions add to the next update.
+ * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
+ *   durable.
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - The log is known to equal the leader's up to the index `verified`.
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R14 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
@@ -22,7 +36,7 @@ static bool has_target(const struct raft *raft, struct raft_pos target)
 }
 
 /* Adds an INSTALL_REPLY about this session to the next update. */
-static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet *packet, uint64_t session)
+static struct raft_packet *add_install_reply(struct raft *raft, const struct raft_packet *packet, uint64_t session)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_INSTALL_REPLY, packet);
     reply->install.session = session;
@@ -32,14 +46,15 @@ static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet 
 /* Tells the leader that this log already has the target of the offer, so that no install is needed. */
 static void ack_target(struct raft *raft, const struct raft_packet *packet)
 {
-    struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
+    struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
     reply->pos = packet->install.target;
     reply->wait_seq = out_ticket_of(raft, packet->install.target.index);
 }
 
-static void refuse(struct raft *raft, const struct raft_packet *packet)
+/* Tells the leader that this node cannot start the offered install. */
+static void refuse_offer(struct raft *raft, const struct raft_packet *packet)
 {
-    struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
+    struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
     reply->flags |= RAFT_REFUSED;
 
     /* Tell the leader how far the log is committed. This node acknowledges nothing during an install, so a new leader
@@ -47,8 +62,8 @@ static void refuse(struct raft *raft, const struct raft_packet *packet)
     reply->commit = raft->amnesia ? 0 : raft->commit;
 }
 
-/* Whether this node can start the install. An unfinished full install has removed the old rows, so it needs another
- * full one. */
+/* Whether this node can start the offered install. The install must not take the replica back to an older state,
+ * unless its log is damaged. A delta also needs rows that it can build on. */
 static bool is_acceptable(const struct raft *raft, const struct raft_install *offer)
 {
     if (!raft->suspect && offer->target.index < raft->applied)
@@ -65,12 +80,13 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
     if (!raft->installing)
         return true;
 
-    /* A delta can replace an unfinished delta, unless the rows may already be newer than its target. */
+    /* A delta can replace an unfinished delta, unless the rows may already be newer than its target. It cannot
+     * replace an unfinished full install, which has removed the old rows. */
     return raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index;
 }
 
 /* Begins or resumes the offered install. The reply is sent once the install marker is durable. */
-static void accept(struct raft *raft, const struct raft_packet *packet)
+static void accept_offer(struct raft *raft, const struct raft_packet *packet)
 {
     struct outbox *out = &raft->out[raft->filling];
     raft->installing = true;
@@ -79,10 +95,11 @@ static void accept(struct raft *raft, const struct raft_packet *packet)
     raft->install_last_term = raft->term;
     raft->install_last_session = packet->install.session;
 
+    /* The next update, whose ticket is raft->seq + 1, makes the driver store the marker and fetch the rows. */
     out->install_in = true;
     out->install = packet->install;
 
-    struct raft_packet *reply = reply_to(raft, packet, packet->install.session);
+    struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
     reply->wait_seq = raft->seq + 1;
 }
 
@@ -117,10 +134,10 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     /* The leader repeats its offer until it gets a reply. */
     if (raft->installing && raft->install.session == offer->session) {
         if (!raft->install_is_reported) { /* after a restart: the driver continues after the last stored row */
-            accept(raft, packet);
+            accept_offer(raft, packet);
             return OK;
         }
-        struct raft_packet *reply = reply_to(raft, packet, offer->session);
+        struct raft_packet *reply = add_install_reply(raft, packet, offer->session);
         reply->wait_seq = raft->seq; /* the marker is written with this ticket or an earlier one */
         return OK;
     }
@@ -137,16 +154,16 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     if (is_late)
         return ERR_IGNORED;
     if (!is_acceptable(raft, offer)) {
-        refuse(raft, packet);
+        refuse_offer(raft, packet);
         return OK;
     }
-    accept(raft, packet);
+    accept_offer(raft, packet);
     return OK;
 }
 
 /* Ends a successful install: moves the log's base, the configuration, and the applied and commit indexes to the
  * target. */
-static void finish(struct raft *raft)
+static void finish_install(struct raft *raft)
 {
     struct outbox *out = &raft->out[raft->filling];
     struct raft_pos target = raft->install.target;
@@ -161,7 +178,7 @@ static void finish(struct raft *raft)
     out->installed = true;
     out->install = raft->install;
 
-    raft->applied = raft->handed = target.index;
+    raft->applied = raft->handed = target.index; /* `handed`: the last entry given to the driver to apply */
     if (raft->commit < target.index)
         raft->commit = target.index;
     if (raft->commit > raft->log.last) /* only with a damaged log */
@@ -180,11 +197,12 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     if (!raft->installing || raft->install.session != session)
         return;
     if (ok)
-        finish(raft);
+        finish_install(raft);
 
     if (raft->role != RAFT_FOLLOWER || raft->leader == 0)
         return; /* the next leader will offer an install again */
 
+    /* Tell the leader the result. No request is at hand to reply to, so the fields of a reply are set here. */
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
     reply->to_boot = raft->leader_boot;
@@ -209,13 +227,13 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
 
     if (packet->flags & RAFT_REFUSED) {
-        /* After a failed delta, require a full install. The exception is a peer that has restarted with an applied
-         * index below the delta's base: a delta from that lower index can still succeed. */
+        /* After a failed delta, require a full install (`ordered`). The exception is a peer that has restarted with
+         * an applied index below the delta's base: a delta from that lower index can still succeed. */
         if (p->install.kind == RAFT_DELTA && p->install.base <= p->applied)
             p->ordered = true;
         install_fail(raft, p);
 
-        /* The peer may know a higher commit index than this leader; see refuse. */
+        /* A refusal carries the peer's commit index, which may be higher than this leader's; see refuse_offer. */
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }
@@ -228,6 +246,6 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 
     /* The peer has finished the install, or its log already had the target. */
     if (packet->pos.index == p->install.target.index)
-        install_settle(raft, p, packet->pos.index);
+        install_succeed(raft, p, packet->pos.index);
     return OK;
 }

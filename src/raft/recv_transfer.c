@@ -3,10 +3,11 @@
  * election at once, without a pre-vote. */
 #include "raft/internal.h"
 
+/* Starts the election, if the request comes from this node's leader and this node may campaign. */
 enum err recv_take_over(struct raft *raft, const struct raft_packet *packet)
 {
     if (raft->role != RAFT_FOLLOWER || raft->leader != packet->from || !election_is_fit(raft))
         return ERR_IGNORED;
-    election_start(raft, false, true);
+    election_start(raft, /* pre */ false, /* transfer */ true);
     return OK;
 }

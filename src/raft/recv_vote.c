@@ -4,20 +4,28 @@
  * raft.c has already compared the terms, and ignored the request if there is an active leader (4.2.3), unless it has
  * the flag TRANSFER. Learners vote too, because they may be voters without knowing it yet.
  *
+ * Terms:
+ * - A pre-vote asks whether a node would vote for the sender in the next term. It changes neither term nor vote. A
+ *   campaign is a pre-vote or an election.
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged.
+ *
  * Labels such as R7 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
-enum { GIVE_WAY_TICKS = 3 };
+enum { GIVE_WAY_TICKS = 3 }; /* the least time that a node waits with its campaign after it has granted a pre-vote */
 
-/* Whether a log that ends at pos is at least as up-to-date as this one, including entries that are not durable yet. */
-static bool is_recent(const struct raft *raft, struct raft_pos pos)
+/* Whether a candidate's log, which ends at pos, is at least as up-to-date as this node's log. Entries that are not
+ * durable yet count too. */
+static bool is_log_up_to_date(const struct raft *raft, struct raft_pos pos)
 {
     struct raft_pos last = raft_log_last(&raft->log);
     return pos.term > last.term || (pos.term == last.term && pos.index >= last.index);
 }
 
 /* Grants or refuses a PREVOTE or VOTE request. */
-static void answer(struct raft *raft, const struct raft_packet *packet, bool yes)
+static void send_vote_reply(struct raft *raft, const struct raft_packet *packet, bool yes)
 {
     bool pre = packet->kind == RAFT_PREVOTE;
     struct raft_packet *reply = out_reply(raft, pre ? RAFT_PREVOTE_REPLY : RAFT_VOTE_REPLY, packet);
@@ -30,7 +38,7 @@ static void answer(struct raft *raft, const struct raft_packet *packet, bool yes
 }
 
 /* Delays this node's own campaign after it has granted a pre-vote to `other`. Otherwise two nodes could grant each
- * other's pre-votes, each would vote for itself, and the slot would have no leader for another election timeout. If
+ * other's pre-votes, each would vote for itself, and there would be no leader for another election timeout. If
  * both have already sent pre-vote requests, the node with the lower id continues. */
 static void give_way(struct raft *raft, node_id other)
 {
@@ -40,22 +48,25 @@ static void give_way(struct raft *raft, node_id other)
         raft->election_timeout = raft->election_elapsed + GIVE_WAY_TICKS;
 }
 
-/* Grants a pre-vote if the candidate's planned term is higher than this node's, and its log is up to date. A
- * quarantined node counts its refusals for is_needed in election.c. */
+/* Grants a pre-vote if the candidate's planned term is higher than this node's, and its log is up to date. */
 static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet)
 {
-    bool yes = packet->term > raft->term && is_recent(raft, packet->pos);
-    if (raft->quarantined && !is_recent(raft, packet->pos)) {
+    bool yes = packet->term > raft->term && is_log_up_to_date(raft, packet->pos);
+
+    /* A quarantined node normally does not campaign. It counts the pre-votes that it refuses for older logs,
+     * because it must campaign if no other node can win (must_campaign_quarantined in election.c). */
+    if (raft->quarantined && !is_log_up_to_date(raft, packet->pos)) {
         raft->refusals++;
         raft->refused = packet->from;
     }
 
     if (yes)
         give_way(raft, packet->from);
-    answer(raft, packet, yes);
+    send_vote_reply(raft, packet, yes);
     return OK;
 }
 
+/* Handles a PREVOTE or VOTE request. */
 enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 {
     if (raft->amnesia)
@@ -65,9 +76,9 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 
     /* Vote for at most one candidate in a term (thesis 3.4), and only if its log is at least as up-to-date as this
      * one (thesis 3.6.1). */
-    bool is_undecided = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
-    bool may_vote = is_undecided || raft->vote == packet->from;
-    bool yes = may_vote && raft->role != RAFT_LEADER && is_recent(raft, packet->pos);
+    bool is_free_to_vote = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
+    bool may_vote = is_free_to_vote || raft->vote == packet->from;
+    bool yes = may_vote && raft->role != RAFT_LEADER && is_log_up_to_date(raft, packet->pos);
     if (yes) {
         if (raft->vote != packet->from)
             state_set_vote(raft, packet->from);
@@ -75,11 +86,12 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
     }
 
     /* The reply waits until the vote is durable (R1), as every packet from out_packet does. */
-    answer(raft, packet, yes);
+    send_vote_reply(raft, packet, yes);
     return OK;
 }
 
-/* Ignores replies to earlier elections (R20). */
+/* On a candidate, counts a voter's answer. Ignores replies to earlier campaigns (R20), and a yes from a node in
+ * amnesia. */
 enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
 {
     bool pre = packet->kind == RAFT_PREVOTE_REPLY;

@@ -6,6 +6,21 @@
  * does not know the sizes of applied entries, so after such a range the peer gets no more until the driver calls
  * raft_filled. APPENDs do not wait for the leader's own disk (thesis 10.2.1).
  *
+ * Terms:
+ * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
+ *   packets to send and entries to apply. The out_* functions add to the next update.
+ * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
+ *   the peer has acknowledged, and `next` is the next entry to send.
+ * - p->session is the id of the progress record. The reply to an APPEND repeats it.
+ * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
+ *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
+ * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A peer has lost entries that it had acknowledged if it is marked `amnesia` (it knows) or `forgot` (only the
+ *   leader knows). It then does not count towards a majority.
+ * - A tick is the unit of time of the timers.
+ *
  * Labels such as R17F name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
 
@@ -19,6 +34,7 @@ uint64_t replicate_match(const struct raft *raft, node_id voter)
     return p->match;
 }
 
+/* replicate_match as a callback for quorum_index; arg is the struct raft. */
 static uint64_t match_of(const void *arg, node_id voter)
 {
     return replicate_match(arg, voter);
@@ -48,6 +64,8 @@ bool replicate_advance_commit(struct raft *raft)
     return true;
 }
 
+/* Whether an entry of the current term is committed. Only then does a new leader know that its commit index covers
+ * everything that earlier leaders have committed. */
 bool replicate_has_own_term_commit(const struct raft *raft)
 {
     return raft_log_term(&raft->log, raft->commit) == raft->term;
@@ -64,11 +82,12 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
             member_push(raft, entry->pos, entry->config);
     }
 
-    raft->verified = raft->log.last;
+    raft->verified = raft->log.last; /* how far this log equals the leader's, which is this node */
     raft->replicate_wanted = true;
 }
 
-/* Returns when this leader sent the newest heartbeat that the voter has answered; 0: none. */
+/* Callback for quorum_index. Returns when this leader sent the newest heartbeat that the voter has answered. Returns
+ * 0 if the voter has not replied yet, and so its start counter (boot) is unknown. */
 static uint64_t confirmed_tick_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -88,7 +107,8 @@ uint64_t replicate_confirmed_tick(const struct raft *raft)
 }
 
 /* ---- one peer ---------------------------------------------------------------------------------- */
-/* If the peer has lost entries that it had acknowledged, and does not know yet, tells it so in the packet. */
+/* If the peer has lost entries that it had acknowledged, and does not know yet, tells it so in the packet. The hint
+ * names the last entry that it had acknowledged. */
 static void add_forgot_flag(struct raft_packet *packet, const struct progress *p, raft_term term)
 {
     if (!p->forgot)
@@ -97,8 +117,9 @@ static void add_forgot_flag(struct raft_packet *packet, const struct progress *p
     packet->hint = (struct raft_pos){term, p->forgot_to};
 }
 
-/* Sends the entries from first to last; first > last: none. */
-static void send_range(struct raft *raft, struct progress *p, raft_index first, raft_index last, uint32_t bytes_max)
+/* Sends the peer an APPEND for the entries from first to last; first > last: none. The driver adds the entries: the
+ * first one, and then as many as fit into bytes_max. */
+static void send_append(struct raft *raft, struct progress *p, raft_index first, raft_index last, uint32_t bytes_max)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
     packet->number = p->session;
@@ -111,11 +132,11 @@ static void send_range(struct raft *raft, struct progress *p, raft_index first, 
     p->sent_commit = raft->commit;
 }
 
-/* Returns the last entry of an APPEND that begins at `first` and has at most `budget` bytes, and stores its size in
- * *ret_bytes. The sizes of applied entries are unknown: *ret_known is then false, and *ret_bytes is the whole
- * budget. */
-static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
-                            bool *ret_known)
+/* Chooses the entries of an APPEND that begins at `first`, and returns the last of them. They have at most `budget`
+ * bytes, unless the first alone is larger. Stores their size in *ret_bytes. The sizes of applied entries (those up
+ * to log.floor) are unknown: *ret_known is then false, and *ret_bytes is the whole budget. */
+static raft_index plan_append(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
+                              bool *ret_known)
 {
     raft_index last = raft->log.last;
     if (last - first >= raft->options.append_max_entries)
@@ -138,7 +159,7 @@ static uint32_t budget_of(const struct raft *raft, const struct progress *p)
 }
 
 /* Sends one APPEND to find out where the peer's log matches, unless such a probe is unanswered. */
-static void probe(struct raft *raft, struct progress *p)
+static void send_probe(struct raft *raft, struct progress *p)
 {
     if (p->probe_sent)
         return;
@@ -149,29 +170,30 @@ static void probe(struct raft *raft, struct progress *p)
     uint32_t budget = raft->options.append_max_bytes;
     raft_index last = raft->log.last;
     if (p->next <= last)
-        last = cut_range(raft, p->next, budget, &bytes, &known);
-    send_range(raft, p, p->next, last, budget);
+        last = plan_append(raft, p->next, budget, &bytes, &known);
+    send_append(raft, p, p->next, last, budget);
 }
 
-/* Sends APPENDs until the peer has been sent all entries, or the limit of data in flight is reached. */
-static void stream(struct raft *raft, struct progress *p)
+/* Sends APPENDs until the peer has been sent all entries, or the limit of data in flight (the window) is reached.
+ * Pauses after an APPEND of unknown size (p->unfilled). Then makes sure that the peer learns the commit index. */
+static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->unfilled && !progress_window_full(p, &raft->options)) {
         uint64_t bytes;
         bool known;
         uint32_t budget = budget_of(raft, p);
-        raft_index first = p->next, last = cut_range(raft, first, budget, &bytes, &known);
-        send_range(raft, p, first, last, budget);
+        raft_index first = p->next, last = plan_append(raft, first, budget, &bytes, &known);
+        send_append(raft, p, first, last, budget);
         progress_sent(p, first, last, bytes);
         p->unfilled = !known;
     }
 
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
         return;
-    /* The peer lacks only the new commit index. Send it in an empty APPEND, now or after raft_send_commit. If that
-     * packet is lost, the follower merely applies the entries later. */
+    /* The peer lacks only the new commit index. Send it in an empty APPEND: now, or with the option lazy_commit
+     * after raft_send_commit. If that packet is lost, the follower merely applies the entries later. */
     if (!raft->options.lazy_commit || raft->sends_commit)
-        send_range(raft, p, p->next, p->next - 1, 0);
+        send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
         raft->owes_commit = true;
 }
@@ -182,16 +204,18 @@ static void replicate_peer(struct raft *raft, struct progress *p)
     if (p->state != RAFT_PROBE && p->state != RAFT_REPLICATE)
         return;
     if (p->next - 1 < raft->log.base.index) {
-        replicate_need_install(raft, p, false);
+        replicate_need_install(raft, p, /* ordered */ false);
         return;
     }
 
     if (p->state == RAFT_PROBE)
-        probe(raft, p);
+        send_probe(raft, p);
     else
-        stream(raft, p);
+        stream_entries(raft, p);
 }
 
+/* Creates the APPENDs that are due for all peers. Called when the driver takes an update. owes_commit is set again
+ * if a peer still lacks the commit index afterwards. */
 void replicate_all(struct raft *raft)
 {
     raft->replicate_wanted = raft->owes_commit = false;
@@ -218,7 +242,7 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
     if (p->offered)
         return;
 
-    progress_probe(p); /* forgets the APPENDs in flight */
+    progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
     p->state = p->ordered ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
     p->needs_install = true;
     raft->installs_due = true;
@@ -226,22 +250,24 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
 
 /* ---- heartbeats ----------------------------------------------------------------------------------- */
 /* Sends a heartbeat to each peer. It carries the leader's full commit index, which is safe because a follower
- * commits only entries that it has compared with the leader's log (R17F). RAFT_UNCONFIRMED warns that the index may
- * be out of date: no majority has replied lately, this leader has not yet committed an entry of its own term, or it has
- * told another node to take over, which needs no election timeout. */
+ * commits only entries that it has compared with the leader's log (R17F). */
 void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
+
+    /* RAFT_UNCONFIRMED warns that the commit index may be out of date. That is so if this leader has not yet
+     * committed an entry of its own term, if no majority has replied lately, or if it has told another node to take
+     * over, which needs no election timeout. */
     bool is_confirmed =
         replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick && !raft->take_over_sent;
 
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
-        packet->number = raft->reads.round_number;
+        packet->number = raft->reads.round_number; /* the reply confirms the reads of this round (read.c) */
         packet->to_boot = p->boot;
         packet->tick = raft->tick;
-        packet->echo = p->peer_tick;
+        packet->echo = p->peer_tick; /* shows the peer, on its own clock, how old this packet can be */
         packet->commit = raft->commit;
         if (!is_confirmed)
             packet->flags |= RAFT_UNCONFIRMED;
@@ -249,9 +275,10 @@ void replicate_heartbeats(struct raft *raft)
     }
 }
 
-/* Once per heartbeat interval, lists the peers that need an install and repeats unanswered offers. This has its own
- * timer, because reads trigger early heartbeats and so reset the heartbeat timer. */
-static void replicate_installs(struct raft *raft)
+/* Once per heartbeat interval, reminds the driver of the peers that need an install, and repeats the offers of
+ * installs that peers have not answered. This has its own timer, because reads trigger early heartbeats and so reset
+ * the heartbeat timer. */
+static void tick_installs(struct raft *raft)
 {
     if (++raft->installs_elapsed < raft->options.heartbeat_ticks)
         return;
@@ -261,15 +288,16 @@ static void replicate_installs(struct raft *raft)
         if (p->needs_install && !p->offered)
             raft->installs_due = true;
         if (p->offered && !p->accepted)
-            install_send(raft, p); /* the offer may have been lost */
+            install_send_offer(raft, p); /* the offer may have been lost */
     }
 }
 
+/* Advances the leader's timers for heartbeats and installs by one tick. */
 void replicate_tick(struct raft *raft)
 {
     if (++raft->heartbeat_elapsed >= raft->options.heartbeat_ticks)
         replicate_heartbeats(raft);
-    replicate_installs(raft);
+    tick_installs(raft);
 }
 
 enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count, struct raft_pos *ret_first)

@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All changes of role, term, vote and commit index, with everything that must change with them.
  *
+ * Terms:
+ * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
+ * - The *_changed flags tell the driver (src/node, which does all I/O) what is new.
+ * - The log is known to equal the leader's up to the index `verified`.
+ * - current_tick measures how stale a local read can be. It is the last time, in timer ticks, at which the applied
+ *   state is known to have included every committed entry.
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
+ *
  * Labels such as R19 name the safety rules in src/raft/README.md. */
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +26,14 @@ static void set_role(struct raft *raft, enum raft_role role)
     raft->role = role;
 }
 
+/* Records which node leads; 0: unknown. If that is a change, the reads that were forwarded to the previous leader
+ * fail. */
 void state_set_leader(struct raft *raft, node_id leader)
 {
+    /* A quarantined node campaigns after it has refused several pre-votes. With a leader, that count restarts. */
     if (leader != 0)
         raft->refusals = 0;
+
     if (raft->leader == leader)
         return;
 
@@ -33,6 +48,8 @@ void state_set_vote(struct raft *raft, node_id vote)
     raft->hard_dirty = true;
 }
 
+/* Restarts the election timer, with a random timeout of one to two times election_ticks. A test can fix the timeout
+ * with pinned_timeout. */
 void state_reset_timer(struct raft *raft)
 {
     raft->election_elapsed = 0;
@@ -42,7 +59,8 @@ void state_reset_timer(struct raft *raft)
         raft->election_timeout = raft->pinned_timeout;
 }
 
-/* Enters a new term. In it, only the log up to the commit index is known to equal the leader's. */
+/* Enters a new term, in which this node has not voted yet. Only the committed entries are known to be in the log of
+ * that term's leader. */
 static void set_term(struct raft *raft, raft_term term)
 {
     assert(term > raft->term);
@@ -52,7 +70,8 @@ static void set_term(struct raft *raft, raft_term term)
     raft->verified = raft->commit;
 }
 
-/* Removes the state that only a leader has. */
+/* When a leader steps down: frees its records of the peers, ends a transfer of the leadership, cancels pending
+ * replication, and fails the reads that wait on it. */
 static void drop_leadership(struct raft *raft)
 {
     for (uint32_t i = 0; i < raft->peers_count; i++)
@@ -70,6 +89,8 @@ static void drop_leadership(struct raft *raft)
     state_reset_timer(raft);
 }
 
+/* Makes this node a follower of `leader` (0: unknown), and enters `term` if that is higher. Ends this node's
+ * campaign or leadership. */
 void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
     bool led = raft->role == RAFT_LEADER;
@@ -87,6 +108,8 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
     state_set_leader(raft, leader);
 }
 
+/* Begins a campaign: a pre-vote if `pre`, else an election in a new term. The campaign gets a new number, so that
+ * replies to earlier ones are ignored. The caller sends the requests. */
 void state_become_candidate(struct raft *raft, bool pre)
 {
     assert(raft->role != RAFT_LEADER);
@@ -126,7 +149,8 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node leads only to bring a healthy replica up to date (is_needed in election.c). */
+    /* A quarantined node leads only to bring a healthy replica up to date, and then hands over to it. That replica
+     * is the last candidate whose pre-vote it has refused (must_campaign_quarantined in election.c). */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->refused);
 }
@@ -164,7 +188,7 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     if (heartbeat->to_boot != raft->options.boot)
         return; /* the tick is from before a restart of this node */
     if (heartbeat->flags & RAFT_UNCONFIRMED)
-        return;
+        return; /* the sender is not sure that its commit index is the latest */
     if (tick <= raft->current_tick || tick > raft->tick)
         return;
 
@@ -179,6 +203,8 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     }
 }
 
+/* Called after raft->applied has increased. state_hear_commit has noted that awaited_index covers all entries that
+ * were committed at awaited_tick (0: nothing is noted). Once that index is applied, current_tick advances. */
 void state_applied(struct raft *raft)
 {
     if (raft->awaited_tick == 0 || raft->applied < raft->awaited_index)
@@ -187,6 +213,7 @@ void state_applied(struct raft *raft)
     raft->awaited_tick = 0;
 }
 
+/* Raises the commit index. A lower value is ignored. */
 void state_set_commit(struct raft *raft, raft_index commit)
 {
     if (commit <= raft->commit)
@@ -196,14 +223,14 @@ void state_set_commit(struct raft *raft, raft_index commit)
     state_check_amnesia(raft);
 }
 
-/* Ends amnesia, the state of a node that has lost entries which it had acknowledged. Those entries must be durable
- * again, and so must a committed entry of the current term. The log then has everything that this node may have
- * acknowledged (R19). */
+/* Ends amnesia if the log again has everything that this node may have acknowledged (R19). raft->promised is the
+ * last entry that it is known to have acknowledged and lost. */
 void state_check_amnesia(struct raft *raft)
 {
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;
 
+    /* An entry of the current term must be committed, and durable on this node. */
     if (raft_log_term(&raft->log, raft->commit) != raft->term || raft->log.durable < raft->commit)
         return;
 

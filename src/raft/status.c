@@ -1,5 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Read-only queries of a group's state, for the driver and for status reports. */
+/* Read-only queries of a group's state, for the driver and for status reports.
+ *
+ * Terms:
+ * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
+ * - The driver (src/node) reports events to this module, and does all I/O for it.
+ * - A tick is the unit of time of the timers.
+ * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
+ *   the peer has acknowledged, and `next` is the next entry to send.
+ * - `boot` is a node's start counter, which grows with each start of its process.
+ * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
+ *   those that have changed (delta).
+ * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
+ *   towards a majority.
+ * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
+ * - A replica is quarantined if its database rows are damaged. */
 #include <string.h>
 
 #include "raft/internal.h"
@@ -19,8 +33,8 @@ raft_term raft_term_at(const struct raft *raft, raft_index index)
     return raft_log_term(&raft->log, index);
 }
 
-/* Returns -1 if the voter is low on disk space, else 1, as a vote for quorum_majority_vote. */
-static int has_space(const void *arg, node_id voter)
+/* Callback for quorum_majority_vote. Returns -1 (a no) if the voter is low on disk space, else 1 (a yes). */
+static int space_ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     uint32_t free_mb = raft->disk_free_mb;
@@ -37,7 +51,7 @@ bool raft_is_disk_low(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     return raft->role == RAFT_LEADER &&
-           quorum_majority_vote(config->voters, config->voters_count, has_space, raft) == QUORUM_LOST;
+           quorum_majority_vote(config->voters, config->voters_count, space_ballot_of, raft) == QUORUM_LOST;
 }
 
 bool raft_is_fit(const struct raft *raft)
@@ -50,8 +64,8 @@ bool raft_is_voter(const struct raft *raft, node_id id)
     return member_is_voter(member_config(raft), id);
 }
 
-/* Whether the peer has sent something within the last election timeout. p->active alone is not enough, because each
- * CheckQuorum clears it. */
+/* Whether the peer has sent something within the last election timeout. p->active alone is not enough, because the
+ * leader clears it each time it checks for a majority. A peer whose `boot` is 0 has never replied. */
 static bool is_active(const struct raft *raft, const struct progress *p)
 {
     return p->active || (p->boot != 0 && raft->tick - p->heard_tick < raft->options.election_ticks);
@@ -95,6 +109,8 @@ static void fill_peer(const struct raft *raft, const struct progress *p, struct 
                                          .install_session = p->offered ? p->install.session : 0};
 }
 
+/* Sets the fields of the status that only a leader has. It can serve linearizable reads (read_ready) once it has
+ * committed an entry of its term. */
 static void fill_leader(const struct raft *raft, struct raft_status *ret)
 {
     ret->read_ready = replicate_has_own_term_commit(raft);
@@ -107,6 +123,8 @@ static void fill_leader(const struct raft *raft, struct raft_status *ret)
 void raft_status(const struct raft *raft, struct raft_status *ret_status)
 {
     struct raft_status *ret = ret_status;
+
+    /* current_tick is the last time at which the applied state included every committed entry; 0: unknown. */
     uint64_t current_tick = state_current_tick(raft);
     memset(ret, 0, offsetof(struct raft_status, peers)); /* fill_leader sets peers */
 

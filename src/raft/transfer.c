@@ -1,7 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Transfer of leadership (thesis 3.10). The leader accepts no proposals, waits until the target has the whole log,
  * and sends TAKE_OVER, which makes the target start an election. The leader gives up after an election timeout. If
- * it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead. */
+ * it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead.
+ *
+ * Terms:
+ * - The heir is the node that is to get the leadership; transfer_to names it while a transfer runs.
+ * - A leader is `leaving` if it must step down even if the transfer fails.
+ * - With raft_may_lead, the node says whether it is willing to lead: yes, no, or only as a last resort
+ *   (RAFT_LEAD_LAST).
+ * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
+ *   the peer has acknowledged, and `next` is the next entry to send.
+ * - A replica is quarantined if its database rows are damaged. */
 #include "raft/internal.h"
 
 void transfer_cancel(struct raft *raft)
@@ -15,8 +24,9 @@ void transfer_cancel(struct raft *raft)
     raft->transfer_elapsed = 0;
 }
 
-/* Starts a transfer of the leadership to node `to`. */
-static void begin(struct raft *raft, node_id to)
+/* Starts a transfer of the leadership to node `to`. Sends that node the entries that it lacks, or TAKE_OVER if it
+ * has all of them. */
+static void begin_transfer(struct raft *raft, node_id to)
 {
     raft->transfer_to = to;
     raft->take_over_sent = false;
@@ -39,7 +49,8 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
-/* Returns the best successor: the active voter with the highest match, which must be at least min_match. 0: none. */
+/* Returns the best successor, or 0 if there is none. That is the peer with the most entries among those that may
+ * lead, have replied lately, are being sent entries normally, and have the log up to at least min_match. */
 static node_id find_heir(const struct raft *raft, raft_index min_match)
 {
     const struct progress *best = NULL;
@@ -57,24 +68,24 @@ static node_id find_heir(const struct raft *raft, raft_index min_match)
 
 /* Hands over the leadership of a node that leads only as a last resort (RAFT_LEAD_LAST). Proposals are refused
  * during a transfer, so only a voter that has all committed entries is chosen. */
-static void make_way(struct raft *raft)
+static void hand_over_if_possible(struct raft *raft)
 {
     node_id heir = find_heir(raft, raft->commit);
     if (heir != 0)
-        begin(raft, heir);
+        begin_transfer(raft, heir);
 }
 
 void transfer_tick(struct raft *raft)
 {
     if (raft->transfer_to == 0) {
         if (raft->may_lead == RAFT_LEAD_LAST)
-            make_way(raft);
+            hand_over_if_possible(raft);
         return;
     }
 
     if (++raft->transfer_elapsed >= raft->options.election_ticks) {
         if (raft->leaving)
-            state_become_follower(raft, raft->term, 0);
+            state_become_follower(raft, raft->term, /* leader */ 0);
         else
             transfer_cancel(raft);
         return;
@@ -86,6 +97,8 @@ void transfer_tick(struct raft *raft)
     }
 }
 
+/* Whether a peer can take over. It must be a voter, must not have lost entries (amnesia, forgot), must not be
+ * quarantined (damaged), and must be willing to lead (not `unable`). */
 bool transfer_may_lead(const struct progress *p)
 {
     return !p->learner && !p->amnesia && !p->forgot && !p->damaged && !p->unable;
@@ -100,7 +113,7 @@ enum err raft_transfer(struct raft *raft, node_id to)
     const struct progress *p = member_peer(raft, to);
     if (p == NULL || !transfer_may_lead(p))
         return ERR_IGNORED;
-    begin(raft, to);
+    begin_transfer(raft, to);
     return OK;
 }
 
@@ -111,19 +124,19 @@ void transfer_leave(struct raft *raft)
 
     raft->leaving = true;
     if (raft->transfer_to != 0)
-        return;
+        return; /* the running transfer now ends the leadership, whether it succeeds or not */
 
-    node_id heir = find_heir(raft, 0);
+    node_id heir = find_heir(raft, /* min_match */ 0);
     if (heir == 0)
-        state_become_follower(raft, raft->term, 0);
+        state_become_follower(raft, raft->term, /* leader */ 0);
     else
-        begin(raft, heir);
+        begin_transfer(raft, heir);
 }
 
 void transfer_leave_to(struct raft *raft, node_id heir)
 {
     raft->leaving = true;
-    begin(raft, heir);
+    begin_transfer(raft, heir);
 }
 
 /* Gives up the leadership or the campaign if this node may no longer lead. */
@@ -133,7 +146,7 @@ static void leave_when_unfit(struct raft *raft)
     if (raft->role == RAFT_LEADER && (raft->may_lead == RAFT_LEAD_NO || raft->quarantined))
         transfer_leave(raft);
     else if (is_candidate && !election_is_fit(raft))
-        state_become_follower(raft, raft->term, 0);
+        state_become_follower(raft, raft->term, /* leader */ 0);
 }
 
 void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb)
