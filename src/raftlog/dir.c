@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements the file operations of files.h with a directory. The files are named 000001.log, 000002.log and so on. */
+/* Implements the file operations of the Raft log with a directory. The files are named 000001.log, 000002.log and so
+ * on. Each dir_* function is the member of struct raftlog_files_ops with that name; files.h says what it must do. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,10 +11,11 @@
 #include "sys/file.h"
 #include "sys/random.h"
 
+/* The size of the log's first file, the size to which later files grow, and the assumed block size of the disk. */
 enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
 /* Disk space that the log leaves free, because the node cannot start unless RocksDB can write its own log and
  * options files. */
-enum { SPARE_BYTES = 3 << 20 };
+enum { RESERVE_BYTES = 3 << 20 };
 
 struct raftlog_dir {
     struct raftlog_files files;
@@ -34,6 +36,7 @@ static char *path_of(const struct raftlog_files *files, uint32_t number)
     return path;
 }
 
+/* Appends the number of each log file in the directory to ret, as a uint32_t. */
 static enum err dir_list(struct raftlog_files *files, struct buf *ret, struct why *why)
 {
     struct file_names names = {0};
@@ -63,6 +66,7 @@ static enum err create_file(struct raftlog_files *files, const char *path, int *
     return err == OK ? file_sync_dir(dir, why) : err;
 }
 
+/* Opens the file with this number, or with `creates` makes it. *ret_bytes is its size. */
 static enum err dir_open(struct raftlog_files *files, uint32_t number, bool creates, struct raftlog_file **ret,
                          uint64_t *ret_bytes, struct why *why)
 {
@@ -91,6 +95,7 @@ static void dir_close(struct raftlog_file *file)
     free(file);
 }
 
+/* Deletes a file, and syncs the directory so that a power cut cannot bring the file back. */
 static enum err dir_remove(struct raftlog_files *files, uint32_t number, struct why *why)
 {
     char *path = path_of(files, number);
@@ -99,6 +104,7 @@ static enum err dir_remove(struct raftlog_files *files, uint32_t number, struct 
     return err == OK ? file_sync_dir(CONTAINER_OF(files, struct raftlog_dir, files)->path, why) : err;
 }
 
+/* Reads exactly len bytes. A file that ends before them counts as damaged. */
 static enum err dir_read(struct raftlog_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     size_t got = 0;
@@ -108,6 +114,7 @@ static enum err dir_read(struct raftlog_file *file, void *ret_data, size_t len, 
     return err;
 }
 
+/* Writes bytes, which may be empty, at offset. With sync, then makes all writes to the file durable. */
 static enum err dir_write(struct raftlog_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     enum err err = OK;
@@ -118,21 +125,24 @@ static enum err dir_write(struct raftlog_file *file, struct bytes bytes, uint64_
     return err;
 }
 
+/* Grows the file to this size in advance, because a sync is slower if the file grows with the write. */
 static enum err dir_extend(struct raftlog_file *file, uint64_t bytes, struct why *why)
 {
     return file_extend(file->fd, bytes, why);
 }
 
-/* Whether SPARE_BYTES would stay free after `bytes` more are used. True if the free space is unknown. */
+/* Whether RESERVE_BYTES would stay free after `bytes` more are used. True if the free space is unknown. */
 static bool dir_has_space(struct raftlog_files *files, uint64_t bytes)
 {
     struct file_disk disk;
     enum err err = file_disk_of(CONTAINER_OF(files, struct raftlog_dir, files)->path, &disk, NULL);
     if (err != OK || disk.total_bytes == 0)
         return true;
-    return disk.free_bytes >= bytes + SPARE_BYTES;
+    return disk.free_bytes >= bytes + RESERVE_BYTES;
 }
 
+/* Returns the random number that the log mixes into a file's checksums, so that clients cannot forge records. It is
+ * an operation so that tests can supply their own numbers. */
 static uint64_t dir_new_secret(struct raftlog_files *files)
 {
     (void)files;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private declarations of src/raftlog: the encoding of records, and the in-memory index. The log is a sequence of
  * segment files. A segment is a sequence of writes, and a write is a sequence of records from START to END.
- * README.md describes the format. */
+ * README.md describes the format, and raftlog.c explains the terms. */
 #ifndef RAFTLOG_INTERNAL_H
 #define RAFTLOG_INTERNAL_H
 
@@ -50,7 +50,7 @@ void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct r
 void record_put_seal(struct raftlog_batch *batch);
 /* Appends the END record. The batch then has its final size. */
 void record_put_end(struct raftlog_batch *batch);
-/* Adds the checksum of a record to that of its write. */
+/* Returns the checksum of a write so far (`all`), extended by the checksum of its next record (crc). */
 uint32_t record_sum(uint32_t all, uint32_t crc);
 /* Fills in the checksums and tags of a batch that will be written at `place`. A tag is the low half of the segment's
  * secret, a random number that keeps clients from forging records (see checksum in record.c). Call record_put_end
@@ -80,15 +80,15 @@ uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES]);
 struct slot_log {
     struct raftlog_state state;
     uint64_t base, base_term;
-    uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see count_cuts in raftlog.c */
+    uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see detect_missing_cut in raftlog.c */
     /* Owned. places[first + i] is the place of entry base + 1 + i, or 0 if that entry is lost. */
     uint64_t *places;
     uint32_t first, count, capacity; /* `count` elements of places are in use, from `first` on */
     /* Up to this index, entries may be lost or moved. Above it, all entries exist and their places ascend. */
     uint64_t unordered_to;
     bool has_state;
-    /* Used by put_cuts while it goes through a batch: the values of `cuts` and of the last index after the records
-     * seen so far. */
+    /* Used by fill_cut_counts while it goes through a batch: the values of `cuts` and of the last index after the
+     * records seen so far. */
     uint32_t batch_cuts;
     uint64_t batch_last;
 };
@@ -109,19 +109,19 @@ struct raftlog {
     uint32_t slot_count;
     uint32_t owner; /* identifies the data directory in segment headers; not 0 */
     bool read_only;
-    bool is_foreign;     /* set during the load if a segment belongs to another data directory */
-    uint64_t damaged_to; /* see raftlog_places */
+    bool has_other_owner; /* set during the load if a segment belongs to another data directory */
+    uint64_t damaged_to;  /* see raftlog_places */
 
     /* write_lock serializes writers, and protects the fields from here to `strays`. */
     struct mutex write_lock;
-    struct raftlog_batch own; /* a batch for the records that this module writes itself */
-    uint64_t durable;         /* the log is synced up to this place */
-    uint32_t end;             /* offset of the next write in the last segment */
+    struct raftlog_batch first_write; /* the first write of the next segment; see prepare_segment */
+    uint64_t durable;                 /* the log is synced up to this place */
+    uint32_t end;                     /* offset of the next write in the last segment */
     /* chain: the checksum of the last record, which the next write repeats. next_number: the number in the name of
      * the next new file. */
     uint32_t chain, next_number;
     int64_t movable_bytes;  /* how much raftlog_move may still write; ordinary writes increase it */
-    uint32_t renewed;       /* a renewal (raftlog_renew) deletes, and never reuses, the files up to this generation */
+    uint32_t renew_through; /* a renewal (raftlog_renew) deletes, and never reuses, the files up to this generation */
     uint64_t renewed_bytes; /* bytes that the last renewal has written so far */
     bool is_renewing;       /* the renewal has paused, and needs raftlog_continue_renewal */
     bool is_sealed;         /* the last segment is complete, so the next write begins a new one */

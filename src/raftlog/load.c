@@ -1,17 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the segment files when the log is opened, and builds the index of the entries (internal.h explains the
- * terms).
+/* Reads the files of the Raft log when it is opened, and builds the index, which says where each entry is. To apply
+ * a record is to update the index from it.
  *
  * The last write may be incomplete (torn), because the machine stopped during it. The log then ends before that
  * write. But each write records how far the log was synced. If a later write shows that an incomplete write had been
- * synced, the disk has lost or changed data. Then all valid records are used, and the caller finds out which entries
- * are missing, with raftlog_find_lost and the promise file. */
+ * synced, the disk has lost or changed data. Then all valid records are used, and log->damaged_to says where the
+ * damage ends. The caller finds out which entries are missing, with raftlog_find_lost and its own record of what the
+ * node has acknowledged.
+ *
+ * Terms:
+ * - A slot is a shard of the data. Each slot has its own Raft log, with the entries base + 1 to last, but all slots
+ *   share the files.
+ * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on. A segment is
+ *   sealed when a record marks it as complete.
+ * - A place is an address in the files: a generation and an offset in one number.
+ * - A record is the unit of the format: an entry, a slot's state, or a removal of entries. A batch holds the records
+ *   of one atomic write, from a START to an END record.
+ * - The chain is the checksum of the record before a write. The START record repeats it, which ties each write to
+ *   the one before.
+ * - The owner is a number in each segment's header that identifies the data directory. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "raftlog/internal.h"
 
-enum { ALIGN = 8 };
+enum { ALIGN = 8 }; /* records begin at multiples of this */
 
 /* The state of reading one segment. */
 struct load {
@@ -19,10 +32,10 @@ struct load {
     uint32_t generation;
     uint64_t secret;
     struct bytes bytes; /* of the segment */
-    size_t at;
+    size_t at;          /* offset of the next record to read */
     /* checksum of the previous record, which the next write must repeat */
     uint32_t chain;
-    bool is_any_chain; /* the previous record was damaged, so `chain` is unknown */
+    bool is_chain_unknown; /* the previous record was damaged, so `chain` is unknown */
 };
 
 /* Parses the record at offset `at` of the segment. Returns false if there is no valid record. */
@@ -35,7 +48,7 @@ static bool parse_at(const struct load *load, size_t at, struct record *ret)
 }
 
 /* Returns the place up to which the log was synced when the write with this START record began. */
-static uint64_t durable_of(const struct record *start)
+static uint64_t synced_place_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
     return reader_le64(&reader);
@@ -45,12 +58,12 @@ static uint64_t durable_of(const struct record *start)
 static uint32_t chain_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
-    (void)reader_le64(&reader);
+    (void)reader_le64(&reader); /* skip the place up to which the log was synced */
     return reader_le32(&reader);
 }
 
 /* Returns the checksum of a whole write, from its END record. */
-static uint32_t sum_of(const struct record *end)
+static uint32_t write_checksum_of(const struct record *end)
 {
     struct reader reader = reader_of(end->body);
     return reader_le32(&reader);
@@ -58,29 +71,29 @@ static uint32_t sum_of(const struct record *end)
 
 /* Applies the next write to the index. Returns false if that write is incomplete. *ret_is_seal is set if the write
  * ends the segment. */
-static bool take_write(struct load *load, bool *ret_is_seal)
+static bool apply_next_write(struct load *load, bool *ret_is_seal)
 {
     struct record record;
     size_t end = load->at;
-    uint32_t all = 0;
+    uint32_t checksum = 0;
     bool is_seal = false;
 
     /* A write begins with a START record that names the checksum of the record before it. Otherwise it is left over
      * from a write that was lost in a crash. */
     if (!parse_at(load, end, &record) || record.kind != RECORD_START)
         return false;
-    if (!load->is_any_chain && chain_of(&record) != load->chain)
+    if (!load->is_chain_unknown && chain_of(&record) != load->chain)
         return false;
 
     /* Apply nothing until the whole write has been verified, because it is atomic. */
     while (record.kind != RECORD_END) {
-        all = record_sum(all, record.crc);
+        checksum = record_sum(checksum, record.crc);
         end += record.size;
         if (!parse_at(load, end, &record))
             return false;
         is_seal |= record.kind == RECORD_SEAL;
     }
-    if (sum_of(&record) != all)
+    if (write_checksum_of(&record) != checksum)
         return false; /* some records are left over from an earlier, lost write at this place */
 
     end += record.size;
@@ -88,14 +101,14 @@ static bool take_write(struct load *load, bool *ret_is_seal)
                   place_of(load->generation, load->at));
     load->at = end;
     load->chain = record.crc;
-    load->is_any_chain = false;
+    load->is_chain_unknown = false;
     *ret_is_seal = is_seal;
     return true;
 }
 
 /* Scans the rest of the segment for START records, and returns the highest offset that any of them reports as
  * synced; at least load->at. An unreadable write below that offset is damage, not a torn last write. */
-static size_t find_durable(const struct load *load)
+static size_t find_synced_offset(const struct load *load)
 {
     size_t ret = load->at;
     struct record record;
@@ -104,7 +117,7 @@ static size_t find_durable(const struct load *load)
             continue;
 
         /* Only a place in this segment counts, and a write cannot know of a sync beyond its own start. */
-        uint64_t durable = durable_of(&record);
+        uint64_t durable = synced_place_of(&record);
         size_t offset = (uint32_t)durable;
         if (durable >> 32 == load->generation && offset <= at)
             ret = MAX(ret, offset);
@@ -112,13 +125,14 @@ static size_t find_durable(const struct load *load)
     return ret;
 }
 
-/* Reads through a damaged part: applies every valid record up to `to`. Returns whether one of them seals the
+/* Reads through a damaged part of the segment: applies every valid record before the offset `to`, even if its write
+ * is incomplete. Moves log->damaged_to behind the last unreadable bytes. Returns whether a record has sealed the
  * segment. */
 static bool salvage(struct load *load, size_t to)
 {
     struct record record = {0};
     load->log->damaged_to = place_of(load->generation, load->at);
-    load->is_any_chain = true;
+    load->is_chain_unknown = true;
 
     while (load->at < to) {
         if (!parse_at(load, load->at, &record)) {
@@ -137,17 +151,17 @@ static bool salvage(struct load *load, size_t to)
     return false;
 }
 
-/* Applies all writes of a segment. Returns whether the segment is sealed. */
+/* Applies all writes of a segment. is_last says that it is the newest one. Returns whether the segment is sealed. */
 static bool load_records(struct load *load, bool is_last)
 {
     bool is_sealed = false;
     while (!is_sealed) {
-        if (take_write(load, &is_sealed))
+        if (apply_next_write(load, &is_sealed))
             continue;
 
         /* A write is unreadable. Every segment but the last was synced completely, so there this is damage. In the
          * last segment it is the end of the log, unless a later write shows that it had been synced. */
-        size_t to = is_last ? find_durable(load) : load->bytes.len;
+        size_t to = is_last ? find_synced_offset(load) : load->bytes.len;
         if (to <= load->at)
             return false;
 
@@ -158,11 +172,12 @@ static bool load_records(struct load *load, bool is_last)
     return true;
 }
 
-/* Reads log->segments[number] into buf, applies its records, and sets the log's end to the end of this segment. */
-static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *buf, struct why *why)
+/* Reads log->segments[position] into buf, and applies its records. Sets the log's end to the end of this segment, so
+ * the segments must be loaded oldest first. */
+static enum err load_segment(struct raftlog *log, uint32_t position, struct buf *buf, struct why *why)
 {
-    const struct segment *segment = &log->segments[number];
-    bool is_last = number + 1 == log->segments_count;
+    const struct segment *segment = &log->segments[position];
+    bool is_last = position + 1 == log->segments_count;
     size_t len = (size_t)segment->bytes;
 
     buf_clear(buf);
@@ -191,19 +206,19 @@ static int by_generation(const void *left, const void *right)
 }
 
 /* Closes a file that is not part of the log, and lists it for raftlog_sweep to delete. */
-static void drop(struct raftlog *log, const struct segment *segment)
+static void discard_file(struct raftlog *log, const struct segment *segment)
 {
     log->files->ops->close(segment->file);
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
 }
 
-/* Opens a file, and adds it to log->segments. If its header is damaged, drops the file and sets *has_damaged
- * instead. */
+/* Opens the file with this number, and adds it to log->segments. If its header is damaged, discards the file and
+ * sets *has_damaged instead. Notes in the log if the file has another owner. */
 static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0};
     struct segment segment = {.number = number};
-    enum err err = log->files->ops->open(log->files, number, false, &segment.file, &segment.bytes, why);
+    enum err err = log->files->ops->open(log->files, number, /* creates */ false, &segment.file, &segment.bytes, why);
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
 
@@ -222,28 +237,29 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     segment.generation = record_get_segment(head, &segment.secret, &is_damaged);
     if (is_damaged) {
         *has_damaged = true;
-        drop(log, &segment);
+        discard_file(log, &segment);
         return OK;
     }
 
     /* Files that are not in use have generation 0, and owner 0 means unknown. */
     uint32_t owner = record_get_owner(head);
-    log->is_foreign |= segment.generation != 0 && owner != 0 && owner != log->owner;
+    log->has_other_owner |= segment.generation != 0 && owner != 0 && owner != log->owner;
     raftlog_add_segment(log, &segment);
     return OK;
 }
 
-/* Drops the first `count` segments, which are not part of the log: the spare file, or files whose removal was
- * interrupted. */
-static void drop_first(struct raftlog *log, uint32_t count)
+/* Takes the first `count` segments out of the list, and discards their files. These are not part of the log: for
+ * example a file that waits for reuse, or files whose removal was interrupted. */
+static void discard_first_segments(struct raftlog *log, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        drop(log, &log->segments[i]);
+        discard_file(log, &log->segments[i]);
     log->segments_count -= count;
     memmove(log->segments, log->segments + count, log->segments_count * sizeof(*log->segments));
 }
 
-/* Opens all files of the log, in any order, and sets log->next_number. */
+/* Opens all files of the log, in any order. Sets log->next_number above their numbers, and sets *ret_has_damaged if
+ * a file has a damaged header. */
 static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct why *why)
 {
     struct buf numbers = BUF_INIT;
@@ -259,26 +275,26 @@ static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct
     return err;
 }
 
-/* Drops the last segment if its first write, with the states and bounds of all slots, is torn. Such a segment was
- * never used. */
-static void drop_unbegun(struct raftlog *log)
+/* Discards the last segment if not even its first write, with the states and bounds of all slots, is complete. Such
+ * a segment was never used. */
+static void discard_unused_last_segment(struct raftlog *log)
 {
     if (log->segments_count == 0 || log->end > SEGMENT_HEAD_BYTES)
         return;
-    drop(log, &log->segments[--log->segments_count]);
-    log->is_sealed = log->segments_count > 0;
+    discard_file(log, &log->segments[--log->segments_count]);
+    log->is_sealed = log->segments_count > 0; /* a segment is sealed before the next one begins */
 }
 
-/* Handles a log that belongs to another data directory. An empty log is dropped, because an interrupted creation of
- * a data directory leaves one. Any other log is an error. */
-static enum err drop_foreign(struct raftlog *log, struct why *why)
+/* Handles a log that belongs to another data directory. An empty log is discarded, because an interrupted creation
+ * of a data directory leaves one. Any other log is an error. */
+static enum err handle_other_owner(struct raftlog *log, struct why *why)
 {
     for (const struct slot_log *slot = log->slots; slot < log->slots + log->slot_count; slot++)
         if (slot->has_state || slot->base + slot->count > 0)
             return why_set(why, ERR_WRONG_IDENTITY,
                            "'log' has files of another data directory: put back the 'log' directory of this one");
 
-    drop_first(log, log->segments_count);
+    discard_first_segments(log, log->segments_count);
     log->is_sealed = false;
     return OK;
 }
@@ -288,7 +304,7 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 {
     bool has_damaged = false; /* a file without a valid header */
     enum err err = open_segments(log, &has_damaged, why);
-    log->damaged_to = has_damaged ? UINT64_MAX : 0;
+    log->damaged_to = has_damaged ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown place */
     if (err != OK || log->segments_count == 0)
         return err;
 
@@ -301,9 +317,10 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
         first--;
     if (log->segments[first].generation == 0)
         first++;
-    drop_first(log, first);
+    discard_first_segments(log, first);
 
-    /* Begin with the assumption that a file with a damaged header was older than the remaining segments. */
+    /* Assume that a file with a damaged header was older than the remaining segments, so that the damage ends where
+     * they begin. If the last segment turns out to be sealed, this is corrected below. */
     if (has_damaged && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 
@@ -313,11 +330,11 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     buf_done(&buf);
 
     if (err == OK)
-        drop_unbegun(log);
+        discard_unused_last_segment(log);
     if (has_damaged && log->is_sealed) /* the damaged file may have been the newest segment */
         log->damaged_to = UINT64_MAX;
 
-    if (err == OK && log->is_foreign)
-        err = drop_foreign(log, why);
+    if (err == OK && log->has_other_owner)
+        err = handle_other_owner(log, why);
     return err;
 }

@@ -1,10 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the Raft log that all slots share, and keeps the index of where each entry is. An address in the
- * log is called a place: the generation (sequence number) of a segment file, and an offset in it.
+/* Writes and reads the Raft logs of all slots, and keeps track of where each entry is.
  *
- * A batch goes to the end of the last segment. If it does not fit, the segment is sealed (marked as complete), and a
- * new one begins with the index range, term, vote and commit index of every slot. So the oldest segment can be
- * removed as soon as no slot has an entry in it. */
+ * A batch goes to the end of the last segment. If it does not fit, the segment is sealed, and a new one begins with
+ * the base, last index, term, vote and commit index of every slot. So the oldest segment can be removed as soon as
+ * no slot has an entry in it.
+ *
+ * Terms:
+ * - A slot is a shard of the data. Each slot has its own Raft log, with the entries base + 1 to last, but all slots
+ *   share the files.
+ * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on. A segment is
+ *   sealed when a record marks it as complete.
+ * - A place is an address in the files: a generation and an offset in one number.
+ * - A record is the unit of the format: an entry, a slot's state, or a removal of entries. A batch holds the records
+ *   of one atomic write, from a START to an END record.
+ * - A slot's index, in memory, has the place of each of its entries. The index of an entry is its number in the
+ *   slot's log.
+ * - An entry is lost if it belongs to the log, but no readable record has it. Its place is then 0.
+ * - A cut removes or replaces entries at the end of a slot's log.
+ * - The spare is the file for the next segment: a new one, or that of a removed segment, which is then reused.
+ * - A move copies entries from the oldest segment to the newest, so that the oldest can be deleted. A renewal does
+ *   that for all old segments, so that no removed entry remains on the disk. */
 #include "raftlog/raftlog.h"
 
 #include <stdlib.h>
@@ -17,20 +32,20 @@
 enum {
     RENEWED_FILES_MAX = 16, /* see renew_step */
     GAP_MAX = 1 << 20,      /* more entries than a segment can have */
-    CUTS_MASK = INT32_MAX,
-    PAGE_BYTES = 4096,
+    CUTS_MASK = INT32_MAX,  /* the count of a slot's cuts has 31 bits */
+    PAGE_BYTES = 4096,      /* the size of a segment is a multiple of this */
     SHORT_WRITE_BLOCKS = 2, /* for this and ZONE_BLOCKS, see write_zeros_ahead */
     ZONE_BLOCKS = 16,
-    SPARE_FILES = 4,          /* the number of segments that the log may waste before entries are moved */
+    WASTED_FILES_MAX = 4,     /* the number of segments that the log may waste before entries are moved */
     SEAL_BYTES = 80,          /* the size of the write that seals a segment */
     READ_BYTES = 1024,        /* the size of the first read of a record */
     CHUNK_BYTES = 16384,      /* a move reads a segment in units of this size; see read_chunks */
     BATCHES_PER_SEGMENT = 16, /* a move writes a batch when it has this share of a full segment */
-    PLACES_MIN = 16
+    PLACES_MIN = 16           /* the least free space, in elements, that fit_places leaves */
 };
 
 /* ---- the index ------------------------------------------------------------------------------ */
-static uint64_t last_of(const struct slot_log *slot)
+static uint64_t last_index_of(const struct slot_log *slot)
 {
     return slot->base + slot->count;
 }
@@ -58,7 +73,8 @@ static struct segment *segment_of(const struct raftlog *log, uint64_t place)
     return &log->segments[generation_of(place) - log->segments[0].generation];
 }
 
-/* Sets an element of the index, and updates the entry counts of the old and the new segment. Place 0 means none. */
+/* Sets the place of an entry, at its element `at` of the index; 0 means none. Updates the entry counts of the old
+ * and the new segment, which show when a segment can be removed. */
 static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
 {
     if (*at != 0)
@@ -68,15 +84,16 @@ static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
     *at = place;
 }
 
-/* Changes the place of an entry that the log has. */
+/* Gives an existing entry a new place, after a move; or the place 0, if it is lost. The slot's places then no longer
+ * ascend up to this entry, which unordered_to records. */
 static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t place)
 {
     set_place(log, place_at(slot, index), place);
     slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
-/* Resizes a slot's array of places to its entries plus an eighth. Doubling would waste too much memory, because a
- * busy node has millions of entries. */
+/* Moves the used elements of a slot's array of places to its front, and resizes it to their number plus an eighth.
+ * Doubling would waste too much memory, because a busy node has millions of entries. */
 static void fit_places(struct slot_log *slot)
 {
     if (slot->first > 0)
@@ -95,15 +112,15 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
     uint64_t *at = &slot->places[slot->first + slot->count++];
     *at = 0;
     set_place(log, at, place);
-    if (place == 0)
-        slot->unordered_to = last_of(slot);
+    if (place == 0) /* raftlog_find_lost looks only at the entries up to unordered_to */
+        slot->unordered_to = last_index_of(slot);
 }
 
 /* Removes the entries after `last` from the slot's index. */
 static void drop_after(struct raftlog *log, struct slot_log *slot, uint64_t last)
 {
-    for (; slot->count > 0 && last_of(slot) > last; slot->count--)
-        set_place(log, place_at(slot, last_of(slot)), 0);
+    for (; slot->count > 0 && last_index_of(slot) > last; slot->count--)
+        set_place(log, place_at(slot, last_index_of(slot)), 0);
     slot->unordered_to = MIN(slot->unordered_to, last);
 }
 
@@ -116,28 +133,29 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
     slot->base_term = term;
 }
 
-/* Truncates or extends a slot's log so that it ends at `last`. Added entries count as lost until a later record
- * supplies or removes them; that is normal when the segment with their first copy was deleted. If more than gap_max
- * entries would be added, or `last` is below the base, all entries are dropped, and the base becomes last - 1. */
-static void end_at(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
+/* Truncates or extends a slot's index so that it ends at the entry `last`. Added entries count as lost until a later
+ * record supplies or removes them; that is normal when the segment with their first copy was deleted. If more than
+ * gap_max entries would be added, or `last` is below the base, all entries are dropped, and the base becomes last -
+ * 1. */
+static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
     /* In these cases the record that set the base was lost, so the term of the base is unknown. */
-    uint64_t gap = last > last_of(slot) ? last - last_of(slot) : 0;
+    uint64_t gap = last > last_index_of(slot) ? last - last_index_of(slot) : 0;
     if (last < slot->base || gap > gap_max)
         drop_all(log, slot, last == 0 ? 0 : last - 1, 0);
 
     drop_after(log, slot, last);
-    while (last_of(slot) < last)
+    while (last_index_of(slot) < last)
         append_place(log, slot, 0);
 }
 
-/* Removes the entries up to the given one from memory, and makes that entry the slot's base. */
+/* Removes the entries up to `index` from the slot's index. That entry, which has this term, becomes the base. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
         return;
 
-    if (index >= last_of(slot))
+    if (index >= last_index_of(slot))
         drop_all(log, slot, index, term);
     while (slot->base < index) {
         set_place(log, &slot->places[slot->first], 0);
@@ -152,10 +170,10 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
         fit_places(slot);
 }
 
-/* Detects that damage has destroyed a record which truncated (cut) a slot's log. The `cuts` field of each record has
- * the number of earlier cuts, and in its lowest bit whether the record is itself a cut. If the number is unexpected,
- * the uncommitted entries may have been replaced, so they are dropped. */
-static void count_cuts(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
+/* Detects that damage has destroyed the record of a cut. Called for each record of the slot, with the record's
+ * `cuts` field: the number of earlier cuts, and in the lowest bit whether the record is itself a cut. If that number
+ * is not the one counted here, a cut is missing. It may have replaced the uncommitted entries, so they are dropped. */
+static void detect_missing_cut(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
 {
     uint32_t earlier_cuts = cuts >> 1;
     bool is_cut = cuts & 1;
@@ -164,34 +182,36 @@ static void count_cuts(struct raftlog *log, struct slot_log *slot, uint32_t cuts
     slot->cuts = (earlier_cuts + is_cut) & CUTS_MASK;
 }
 
-/* Returns the slot that a record belongs to, or NULL if it belongs to none. */
+/* Returns the slot of the record that begins at `head`. Returns NULL if this kind of record has no slot, or if the
+ * slot's number is out of range. */
 static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 {
     enum record_kind kind = head[RECORD_KIND_AT];
     if (kind == RECORD_START || kind == RECORD_SEAL || kind == RECORD_END)
         return NULL;
 
-    uint32_t number = (uint32_t)(head[RECORD_SLOT_AT] | head[RECORD_SLOT_AT + 1] << 8);
-    return number < log->slot_count ? &log->slots[number] : NULL;
+    uint32_t slot_number = (uint32_t)(head[RECORD_SLOT_AT] | head[RECORD_SLOT_AT + 1] << 8);
+    return slot_number < log->slot_count ? &log->slots[slot_number] : NULL;
 }
 
 /* Updates the slot's index from the record that begins at `head`, and is stored at `place`. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
+    /* Read from the `cuts` field on. It is the last field of the header, so the body follows. */
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
-    count_cuts(log, slot, reader_le32(&reader));
+    detect_missing_cut(log, slot, reader_le32(&reader));
 
     /* Most bodies begin with a log index and a term. A CUT has only the index, and a STATE has other numbers. */
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
-        end_at(log, slot, index - 1, GAP_MAX);
+        set_last_index(log, slot, index - 1, GAP_MAX);
         append_place(log, slot, place);
         break;
     case RECORD_MOVED: /* replaces nothing; the segment with the first copy may have been deleted */
-        if (index > last_of(slot))
-            end_at(log, slot, index, GAP_MAX);
+        if (index > last_index_of(slot))
+            set_last_index(log, slot, index, GAP_MAX);
         if (index > slot->base)
             replace_place(log, slot, index, place);
         break;
@@ -201,9 +221,9 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         slot->state.commit = reader_le64(&body);
         slot->has_state = true;
         break;
-    case RECORD_CUT:
-        if (index <= last_of(slot))
-            end_at(log, slot, index - 1, 0);
+    case RECORD_CUT: /* removes the entries from this index on */
+        if (index <= last_index_of(slot))
+            set_last_index(log, slot, index - 1, /* gap_max */ 0);
         break;
     case RECORD_BASE:
         apply_base(log, slot, index, term);
@@ -211,11 +231,12 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     case RECORD_RESET:
         drop_all(log, slot, index, term);
         break;
-    case RECORD_BOUNDS:
+    case RECORD_BOUNDS: /* states the base and the last index, whatever earlier records have shown */
         if (index < slot->base)
             drop_all(log, slot, index, term);
         apply_base(log, slot, index, term);
-        end_at(log, slot, reader_le64(&reader), INT32_MAX); /* the third number is the last index */
+        set_last_index(log, slot, reader_le64(&reader),
+                       /* gap_max */ INT32_MAX); /* the third number is the last index */
         break;
     case RECORD_START:
     case RECORD_SEAL:
@@ -234,15 +255,16 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
     }
 }
 
-/* Fills in the `cuts` field of each record of a batch, with which count_cuts detects a lost truncation. */
-static void put_cuts(struct raftlog *log, struct buf *records)
+/* Before a batch is written, fills in the `cuts` field of each record: the number of the slot's earlier cuts, and in
+ * the lowest bit whether the record is itself a cut. With it, detect_missing_cut detects a missing cut. */
+static void fill_cut_counts(struct raftlog *log, struct buf *records)
 {
     /* Begin with the current values of each slot that the batch changes. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         struct slot_log *slot = slot_of(log, records->data + at);
         if (slot != NULL) {
             slot->batch_cuts = slot->cuts;
-            slot->batch_last = last_of(slot);
+            slot->batch_last = last_index_of(slot);
         }
     }
 
@@ -253,7 +275,7 @@ static void put_cuts(struct raftlog *log, struct buf *records)
         if (slot == NULL)
             continue;
 
-        struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, 8));
+        struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, sizeof(uint64_t)));
         uint64_t index = reader_le64(&body);
         enum record_kind kind = head[RECORD_KIND_AT];
         bool replaces = kind == RECORD_ENTRY && index <= slot->batch_last;
@@ -286,7 +308,7 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
     struct segment *spare = &log->spare;
     enum err err = OK;
     if (spare->file == NULL) {
-        err = log->files->ops->open(log->files, log->next_number, true, &spare->file, &spare->bytes, why);
+        err = log->files->ops->open(log->files, log->next_number, /* creates */ true, &spare->file, &spare->bytes, why);
         if (err != OK)
             return err;
         spare->number = log->next_number++;
@@ -301,42 +323,43 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
 }
 
 /* Returns the normal size of the next segment: twice the last one, up to most_bytes. */
-static uint64_t next_bytes(const struct raftlog *log)
+static uint64_t next_segment_bytes(const struct raftlog *log)
 {
     const struct segment *last = last_segment(log);
     uint64_t bytes = last == NULL ? log->files->first_bytes : last->bytes * 2;
     return MIN(bytes, log->files->most_bytes);
 }
 
-/* Adds the state and the bounds of every slot in use to the batch, for the beginning of a segment. */
-static void put_slots(struct raftlog *log, struct raftlog_batch *batch)
+/* Adds the state (term, vote, commit index) and the bounds (base, last index) of every slot in use to the batch. A
+ * segment begins with them, so that they survive the removal of older segments. */
+static void put_slot_summaries(struct raftlog *log, struct raftlog_batch *batch)
 {
     for (uint32_t i = 0; i < log->slot_count; i++) {
         const struct slot_log *slot = &log->slots[i];
         if (slot->has_state)
             raftlog_put_state(batch, i, &slot->state);
-        if (last_of(slot) > 0)
-            record_put_bounds(
-                batch, i,
-                &(struct raftlog_bounds){.base = slot->base, .base_term = slot->base_term, .last = last_of(slot)});
+        if (last_index_of(slot) > 0)
+            record_put_bounds(batch, i,
+                              &(struct raftlog_bounds){
+                                  .base = slot->base, .base_term = slot->base_term, .last = last_index_of(slot)});
     }
 }
 
 /* Marks the last segment as complete, and syncs it. */
-static enum err seal(struct raftlog *log, struct why *why)
+static enum err seal_last_segment(struct raftlog *log, struct why *why)
 {
     struct segment *last = last_segment(log);
     if (last == NULL)
         return OK;
 
     if (log->is_sealed) /* sealed by an earlier process, which may have ended before the sync */
-        return log->files->ops->write(last->file, BYTES_NONE, log->end, true, why);
+        return log->files->ops->write(last->file, BYTES_NONE, log->end, /* sync */ true, why);
 
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
     (void)record_finish(&batch, place_of(last->generation, log->end), last->secret, log->durable, log->chain);
-    enum err err = log->files->ops->write(last->file, buf_bytes(&batch.records), log->end, true, why);
+    enum err err = log->files->ops->write(last->file, buf_bytes(&batch.records), log->end, /* sync */ true, why);
     raftlog_batch_done(&batch);
     return err;
 }
@@ -348,20 +371,20 @@ static bool has_space(const struct raftlog *log, uint64_t segment_bytes)
            log->files->ops->has_space(log->files, segment_bytes - log->spare.bytes);
 }
 
-/* Prepares the next segment, with space for `more` bytes: allocates its file, and builds its first write in
- * log->own. After ERR_DISK_FULL the log is unchanged. */
+/* Prepares the next segment, with space for a write of `more` bytes: allocates the spare file, and builds the
+ * segment's first write in log->first_write. After ERR_DISK_FULL the log is unchanged. */
 static enum err prepare_segment(struct raftlog *log, size_t more, struct why *why)
 {
-    raftlog_batch_clear(&log->own);
-    put_slots(log, &log->own);
-    if (log->own.count == 0) /* no slot is in use, but the first write needs a record */
-        record_put_bounds(&log->own, 0, &(struct raftlog_bounds){0});
-    record_put_end(&log->own);
-    put_cuts(log, &log->own.records);
+    raftlog_batch_clear(&log->first_write);
+    put_slot_summaries(log, &log->first_write);
+    if (log->first_write.count == 0) /* no slot is in use, but the first write needs a record */
+        record_put_bounds(&log->first_write, /* slot */ 0, &(struct raftlog_bounds){0});
+    record_put_end(&log->first_write);
+    fill_cut_counts(log, &log->first_write.records);
 
     /* Begin with the normal size. Double it until the write fits, or halve it while the disk lacks the space. */
-    uint64_t bytes = next_bytes(log);
-    uint64_t needed = SEGMENT_HEAD_BYTES + log->own.records.len + more + SEAL_BYTES;
+    uint64_t bytes = next_segment_bytes(log);
+    uint64_t needed = SEGMENT_HEAD_BYTES + log->first_write.records.len + more + SEAL_BYTES;
     while (bytes < needed)
         bytes *= 2;
     while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
@@ -383,7 +406,7 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
     /* Allocate the new file before the seal, so that a full disk leaves the log unchanged. */
     enum err err = prepare_segment(log, more, why);
     if (err == OK)
-        err = seal(log, why);
+        err = seal_last_segment(log, why);
     FAILPOINT("raftlog.sealed");
 
     /* Write the header and the first records. The sync of a later write makes them durable. */
@@ -391,10 +414,11 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
         log->durable = place_of(generation, 0);
-        log->chain = record_finish(&log->own, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable, 0);
+        log->chain = record_finish(&log->first_write, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable,
+                                   /* chain */ 0);
         record_put_segment(&start, generation, secret, log->owner);
-        buf_append_bytes(&start, buf_bytes(&log->own.records));
-        err = log->files->ops->write(log->spare.file, buf_bytes(&start), 0, false, why);
+        buf_append_bytes(&start, buf_bytes(&log->first_write.records));
+        err = log->files->ops->write(log->spare.file, buf_bytes(&start), /* offset */ 0, /* sync */ false, why);
     }
 
     /* The spare file becomes the last segment. */
@@ -418,16 +442,21 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
  * renewal (raftlog_renew) requires its deletion. */
 static bool is_reusable(const struct raftlog *log, const struct segment *segment)
 {
-    return log->spare.file == NULL && segment->bytes == log->files->most_bytes && segment->generation > log->renewed;
+    return log->spare.file == NULL && segment->bytes == log->files->most_bytes &&
+           segment->generation > log->renew_through;
 }
 
-/* Takes the oldest segment out of the list if it has no entries and no readers. Returns whether it did. */
+/* Takes the oldest segment out of the list, into *ret, if it has no entries and no readers, and is not the only one.
+ * Returns whether it did. */
 static bool take_unneeded(struct raftlog *log, struct segment *ret)
 {
     mutex_lock(&log->lock);
     bool is_unneeded = log->segments_count > 1 && log->segments[0].entries == 0 && log->segments[0].readers == 0;
     if (is_unneeded) {
         *ret = log->segments[0];
+
+        /* `origin` is the first generation that the file has had. If the file is reused, bytes of that age can
+         * remain in it. */
         if (ret->origin == 0)
             ret->origin = ret->generation;
         /* Set this under the same lock, so that raftlog_get_files never overlooks the old bytes of the file. */
@@ -458,17 +487,18 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Deletes the oldest segments while they are unused, but keeps one file as the spare. The records that removed or
- * moved their entries must be durable. */
+/* Removes the oldest segments while they have no entries. Deletes their files, except one that can serve as the
+ * spare. The records that removed or moved their entries must be durable. */
 static enum err remove_unneeded(struct raftlog *log, struct why *why)
 {
-    static const uint8_t unused[SEGMENT_HEAD_BYTES];
+    static const uint8_t zero_header[SEGMENT_HEAD_BYTES];
     struct segment old;
     enum err err = OK;
     while (err == OK && take_unneeded(log, &old)) {
         if (is_reusable(log, &old)) {
             log->spare = old; /* its header gets zeroed, so that raftlog_load ignores the file */
-            err = log->files->ops->write(old.file, bytes_of(unused, sizeof(unused)), 0, true, why);
+            err = log->files->ops->write(old.file, bytes_of(zero_header, sizeof(zero_header)), /* offset */ 0,
+                                         /* sync */ true, why);
             continue;
         }
         log->files->ops->close(old.file);
@@ -479,7 +509,7 @@ static enum err remove_unneeded(struct raftlog *log, struct why *why)
 
 /* ---- writes --------------------------------------------------------------------------------- */
 /* Whether a write of this size fits into the last segment, and leaves space for the seal. */
-static bool fits(const struct raftlog *log, size_t bytes)
+static bool fits_in_last_segment(const struct raftlog *log, size_t bytes)
 {
     const struct segment *last = last_segment(log);
     return last != NULL && !log->is_sealed && log->end + bytes + SEAL_BYTES <= last->bytes;
@@ -505,9 +535,11 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
         return OK; /* the file is reused, so its blocks have been written before */
 
     assert(block <= sizeof(zeros));
+
+    /* Write the blocks from the one after the coming write up to the end of the zone, or of the file. */
     enum err err = OK;
     for (uint64_t at = (end / block + 1) * block; err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
-        err = log->files->ops->write(last->file, bytes_of(zeros, block), at, false, why);
+        err = log->files->ops->write(last->file, bytes_of(zeros, block), at, /* sync */ false, why);
     return err;
 }
 
@@ -520,7 +552,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     size_t bytes = batch->records.len;
 
     enum err err = OK;
-    if (!fits(log, bytes))
+    if (!fits_in_last_segment(log, bytes))
         err = begin_segment(log, bytes, why);
     if (err == OK)
         err = write_zeros_ahead(log, bytes, why);
@@ -532,7 +564,9 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (sync && bytes == 0 && place == log->durable)
         return OK; /* there is nothing to write, and nothing to sync */
 
-    put_cuts(log, &batch->records);
+    fill_cut_counts(log, &batch->records);
+
+    /* The batch's START record repeats the checksum of the record before it, which log->chain keeps. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, place, last->secret, log->durable, log->chain);
@@ -559,7 +593,7 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
 {
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
-    log->movable_bytes += (int64_t)batch->records.len;
+    log->movable_bytes += (int64_t)batch->records.len; /* moves may write as much as ordinary writes have */
     enum err err = write_locked(log, batch, sync, why);
     mutex_unlock(&log->write_lock);
     raftlog_batch_clear(batch);
@@ -570,14 +604,14 @@ void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch)
 {
     if (batch->count > 0) {
         record_put_end(batch);
-        put_cuts(log, &batch->records);
-        raftlog_apply(log, buf_bytes(&batch->records), 0);
+        fill_cut_counts(log, &batch->records);
+        raftlog_apply(log, buf_bytes(&batch->records), /* place: none, as nothing is written */ 0);
     }
     raftlog_batch_clear(batch);
 }
 
 /* ---- entries that keep old files ------------------------------------------------------------ */
-/* Whether an entry of the slot's log is stored in the oldest segment. */
+/* Whether an entry of the slot's log is stored in the oldest segment. A lost entry is not. */
 static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot, uint64_t index)
 {
     return generation_of(*place_at(slot, index)) == log->segments[0].generation;
@@ -586,9 +620,10 @@ static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot,
 /* Returns the index of the slot's last entry in the oldest segment, or 0 if it has none there. */
 static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log *slot)
 {
-    /* Above unordered_to the places ascend, so a binary search finds the last one in the oldest segment. */
+    /* Above unordered_to no entry is moved or lost. So the places ascend there, and a binary search finds the last
+     * one in the oldest segment. */
     uint64_t low = MAX(slot->unordered_to, slot->base);
-    for (uint64_t high = last_of(slot); low < high;) {
+    for (uint64_t high = last_index_of(slot); low < high;) {
         uint64_t middle = high - (high - low) / 2;
         if (is_in_oldest(log, slot, middle))
             low = middle;
@@ -620,16 +655,17 @@ struct move {
     bool is_full;                 /* the disk has no space for more copies */
 };
 
-/* Parses the record at the start of bytes. Returns ERR_CORRUPT unless it is the valid entry `index` of slot
- * `number`. */
-static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t number, uint64_t index,
+/* Parses the record at the start of bytes, which was read from `place`. secret is the random number of that segment,
+ * on which the record's checksum depends. Returns ERR_CORRUPT unless the record is valid, and is the entry `index`
+ * of this slot. ret->payload points into bytes. */
+static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t slot_number, uint64_t index,
                             struct raftlog_entry *ret)
 {
     struct record record;
     if (!record_parse(bytes, place, secret, &record))
         return ERR_CORRUPT;
     bool is_entry = record.kind == RECORD_ENTRY || record.kind == RECORD_MOVED;
-    if (!is_entry || record.slot != number)
+    if (!is_entry || record.slot != slot_number)
         return ERR_CORRUPT;
 
     struct reader reader = reader_of(record.body);
@@ -640,7 +676,8 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
     return ret->index == index ? OK : ERR_CORRUPT;
 }
 
-/* Counts in `chunks` the entries that the slot has in the oldest segment. Returns how many chunks had none before. */
+/* For a move: adds each entry that the slot has in the oldest segment to the count of the chunk (a piece of
+ * CHUNK_BYTES) in which it begins. Returns how many of these chunks had no entry before. */
 static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct segment_chunk *chunks)
 {
     size_t added = 0;
@@ -656,10 +693,12 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
     return added;
 }
 
-/* Reads the parts of the oldest segment that have entries of the slots from `first` to before `end`.
+/* For a move: reads the parts of the oldest segment that have entries of the slots from `first` to before `end`, and
+ * sets move->chunks.
  *
- * A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a read of the
- * whole file if it has only a few. So this function reads each run of chunks at once, and skips the rest. */
+ * The segment is divided into chunks of CHUNK_BYTES. A run is a sequence of adjacent chunks in each of which such an
+ * entry begins. A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a
+ * read of the whole file if it has only a few. So this function reads each run at once, and skips the rest. */
 static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struct move *move)
 {
     const struct segment *oldest = &log->segments[0];
@@ -673,6 +712,8 @@ static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struc
 
     buf_clear(&move->runs);
     uint8_t *data = buf_extend(&move->runs, used * CHUNK_BYTES);
+
+    /* Each pass handles the run of the chunks from `from` to before `to`, which can be empty. */
     for (size_t from = 0, to; from < count; from = to + 1) {
         uint64_t entries = 0;
         for (to = from; to < count && chunks[to].entries > 0; to++)
@@ -684,23 +725,26 @@ static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struc
         if (entries <= 1 || log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
             continue;
 
+        /* Each chunk's data extends to the end of the run, because an entry can continue in the next chunk. */
         for (size_t at = 0; at < len; at += CHUNK_BYTES)
             chunks[from + at / CHUNK_BYTES].data = bytes_of(data + at, len - at);
         data += len;
     }
 }
 
-/* Reads an entry for a move: from its chunk if that has all of it, and otherwise from the file. */
-static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t index, struct move *move,
+/* Reads an entry of the oldest segment for a move: from the data that read_chunks has loaded, if that has the whole
+ * record, and otherwise from the file. */
+static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64_t index, struct move *move,
                                struct raftlog_entry *ret)
 {
-    uint64_t place = *place_at(&log->slots[number], index);
+    uint64_t place = *place_at(&log->slots[slot_number], index);
     struct bytes data = move->chunks[offset_of(place) / CHUNK_BYTES].data;
     size_t at = offset_of(place) % CHUNK_BYTES;
 
     if (data.len < at + RECORD_HEAD_BYTES || data.len - at < record_size(data.data + at))
-        return raftlog_read(log, number, index, &move->entry, ret);
-    return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, number, index, ret);
+        return raftlog_read(log, slot_number, index, &move->entry, ret);
+    return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, slot_number, index,
+                       ret);
 }
 
 /* Prepares a segment for `bytes` of moved entries, or sets move->is_full. Moved entries must not use the disk space
@@ -720,21 +764,22 @@ static enum err write_moved(struct raftlog *log, struct move *move, struct why *
 {
     size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES also covers the END record */
     enum err err = OK;
-    if (move->batch.count > 0 && !fits(log, bytes))
+    if (move->batch.count > 0 && !fits_in_last_segment(log, bytes))
         err = reserve_segment(log, move, bytes, why);
 
     if (err == OK && !move->is_full && move->batch.count > 0) {
-        err = write_locked(log, &move->batch, false, why);
+        err = write_locked(log, &move->batch, /* sync */ false, why);
         move->bytes += move->batch.records.len;
     }
     raftlog_batch_clear(&move->batch);
     return err;
 }
 
-/* Copies the entries that slot `number` has in the oldest segment. The last copies may remain in move->batch. */
-static enum err move_slot(struct raftlog *log, uint32_t number, struct move *move, struct why *why)
+/* Writes copies of the entries that a slot has in the oldest segment. The last copies may remain in move->batch, for
+ * the caller to write. */
+static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move *move, struct why *why)
 {
-    struct slot_log *slot = &log->slots[number];
+    struct slot_log *slot = &log->slots[slot_number];
     struct raftlog_entry entry;
     uint64_t last = last_in_oldest(log, slot);
     enum err err = OK;
@@ -743,15 +788,15 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
         if (!is_in_oldest(log, slot, i))
             continue;
 
-        err = read_in_oldest(log, number, i, move, &entry);
+        err = read_in_oldest(log, slot_number, i, move, &entry);
         if (err == OK) {
-            record_put_moved(&move->batch, number, &entry);
+            record_put_moved(&move->batch, slot_number, &entry);
         } else if (err == ERR_CORRUPT) { /* record the entry as lost, as the next start would */
             mutex_lock(&log->lock);
             replace_place(log, slot, i, 0);
             mutex_unlock(&log->lock);
         } else {
-            return why_set(why, err, "cannot read the Raft log of slot %u", number);
+            return why_set(why, err, "cannot read the Raft log of slot %u", slot_number);
         }
 
         err = OK;
@@ -773,11 +818,11 @@ static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, s
     if (err == OK)
         err = write_moved(log, move, why);
 
-    /* Sync the copies, so that the old segment can be removed. Skip this if the last segment is full, because a new
-     * one might not fit on the disk. */
-    if (err == OK && fits(log, 0))
-        err = write_locked(log, &move->batch, true, why);
-    if (err == OK && fits(log, 0))
+    /* Sync the copies, with a write of the now empty batch, so that the old segment can be removed. Skip this if the
+     * last segment is full, because a new one might not fit on the disk. */
+    if (err == OK && fits_in_last_segment(log, 0))
+        err = write_locked(log, &move->batch, /* sync */ true, why);
+    if (err == OK && fits_in_last_segment(log, 0))
         err = remove_unneeded(log, why); /* write_locked skips this if it has nothing to sync */
     return err;
 }
@@ -790,14 +835,15 @@ static void move_done(struct move *move)
     free(move->chunks);
 }
 
-enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
+enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why)
 {
     struct move move = {0};
     enum err err = OK;
 
+    /* movable_bytes is the allowance of moves. Only ordinary writes add to it, so an idle log stops moving. */
     mutex_lock(&log->write_lock);
     if (log->segments_count > 1 && log->movable_bytes > 0)
-        err = move_oldest(log, number, number + 1, &move, why);
+        err = move_oldest(log, slot_number, slot_number + 1, &move, why);
     log->movable_bytes -= (int64_t)move.bytes;
     mutex_unlock(&log->write_lock);
 
@@ -805,22 +851,23 @@ enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
     return err;
 }
 
-/* Continues a renewal (raftlog_renew), which replaces all files so that none contains removed entries: empties and
- * deletes old segments, and pauses after RENEWED_FILES_MAX of them. The limit counts files because each file costs a
- * sync and a removal, however few entries it has. */
+/* Continues a renewal: empties and deletes the segments up to the generation log->renew_through. After
+ * RENEWED_FILES_MAX of them it pauses, and sets is_renewing. That limit counts files because each file costs a sync
+ * and a removal, however few entries it has. The renewal ends early if the disk is full, or once it has written
+ * max_bytes in all. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
-    uint32_t emptied = 0, files = 0;
+    uint32_t last_emptied = 0, files = 0;
     enum err err = OK;
 
     log->is_renewing = false;
     while (err == OK && !move.is_full && move.bytes < max_bytes) {
         uint32_t oldest = log->segments[0].generation;
-        if (oldest > log->renewed)
+        if (oldest > log->renew_through)
             break; /* all old segments are gone */
-        if (oldest == emptied)
+        if (oldest == last_emptied)
             break; /* a reader has kept the segment that was just emptied; a later write deletes it */
         if (files == RENEWED_FILES_MAX) {
             log->is_renewing = true;
@@ -828,7 +875,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         }
 
         files++;
-        emptied = oldest;
+        last_emptied = oldest;
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
 
@@ -837,22 +884,23 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Starts a renewal: deletes the spare file, begins a new segment, and empties the first old ones. */
+/* Starts a renewal: deletes the spare file, begins a new segment, and empties the first old ones. The caller holds
+ * write_lock. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
     struct move move = {0};
-    log->renewed = last_segment(log)->generation;
+    log->renew_through = last_segment(log)->generation;
     log->renewed_bytes = 0;
     log->is_renewing = false;
 
     /* The spare file can hold removed entries too. */
     enum err err = drop_spare(log, why);
     if (err == OK)
-        err = reserve_segment(log, &move, 0, why);
+        err = reserve_segment(log, &move, /* bytes */ 0, why);
     if (err != OK || move.is_full)
         return err;
 
-    err = begin_segment(log, 0, why);
+    err = begin_segment(log, /* more */ 0, why);
     return err == OK ? renew_step(log, why) : err;
 }
 
@@ -881,29 +929,29 @@ enum err raftlog_renew(struct raftlog *log, struct why *why)
 }
 
 /* ---- reads ---------------------------------------------------------------------------------- */
-void raftlog_get_bounds(struct raftlog *log, uint32_t number, struct raftlog_bounds *ret)
+void raftlog_get_bounds(struct raftlog *log, uint32_t slot_number, struct raftlog_bounds *ret)
 {
-    assert(number < log->slot_count);
+    assert(slot_number < log->slot_count);
     mutex_lock(&log->lock);
-    const struct slot_log *slot = &log->slots[number];
+    const struct slot_log *slot = &log->slots[slot_number];
     *ret = (struct raftlog_bounds){
-        .base = slot->base, .base_term = slot->base_term, .last = last_of(slot), .has_state = slot->has_state};
+        .base = slot->base, .base_term = slot->base_term, .last = last_index_of(slot), .has_state = slot->has_state};
     mutex_unlock(&log->lock);
 }
 
-void raftlog_get_state(struct raftlog *log, uint32_t number, struct raftlog_state *ret)
+void raftlog_get_state(struct raftlog *log, uint32_t slot_number, struct raftlog_state *ret)
 {
-    assert(number < log->slot_count);
+    assert(slot_number < log->slot_count);
     mutex_lock(&log->lock);
-    *ret = log->slots[number].state;
+    *ret = log->slots[slot_number].state;
     mutex_unlock(&log->lock);
 }
 
-uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
+uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t after)
 {
-    assert(number < log->slot_count);
+    assert(slot_number < log->slot_count);
     mutex_lock(&log->lock);
-    const struct slot_log *slot = &log->slots[number];
+    const struct slot_log *slot = &log->slots[slot_number];
     uint64_t index = MAX(after, slot->base) + 1;
 
     /* Only the entries up to unordered_to can be lost. */
@@ -914,7 +962,8 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
     return ret;
 }
 
-/* Reads the record at offset into buf. A record of up to READ_BYTES needs one read, a longer one two. */
+/* Reads the record at offset into buf, without verifying it. bytes_left is the size of the file from there on. A
+ * record of up to READ_BYTES needs one read, a longer one two. */
 static enum err read_record(struct raftlog *log, struct raftlog_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
@@ -932,13 +981,14 @@ static enum err read_record(struct raftlog *log, struct raftlog_file *file, uint
     return log->files->ops->read(file, buf_extend(buf, size - first), size - first, offset + first, why);
 }
 
-enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, struct buf *buf, struct raftlog_entry *ret)
+enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index, struct buf *buf,
+                      struct raftlog_entry *ret)
 {
-    assert(number < log->slot_count);
+    assert(slot_number < log->slot_count);
 
     mutex_lock(&log->lock);
-    const struct slot_log *slot = &log->slots[number];
-    bool is_there = index > slot->base && index <= last_of(slot);
+    const struct slot_log *slot = &log->slots[slot_number];
+    bool is_there = index > slot->base && index <= last_index_of(slot);
     uint64_t place = is_there ? *place_at(slot, index) : 0;
     if (place == 0) {
         mutex_unlock(&log->lock);
@@ -957,7 +1007,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
     segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
 
-    return err == OK ? parse_entry(buf_bytes(buf), place, secret, number, index, ret) : err;
+    return err == OK ? parse_entry(buf_bytes(buf), place, secret, slot_number, index, ret) : err;
 }
 
 /* ---- size ----------------------------------------------------------------------------------- */
@@ -988,7 +1038,8 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
 
-    /* A reused file is as old as its first generation. The last round of the loop is for the spare file. */
+    /* A reused file is as old as its first generation (`origin`; 0 if it is not reused). The last round of the loop
+     * is for the spare file. */
     for (uint32_t i = 0; i <= log->segments_count; i++) {
         uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
         if (origin != 0)
@@ -997,14 +1048,14 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     mutex_unlock(&log->lock);
 }
 
-uint64_t raftlog_oldest(struct raftlog *log, uint32_t number, uint64_t entries_bytes)
+uint64_t raftlog_oldest(struct raftlog *log, uint32_t slot_number, uint64_t entries_bytes)
 {
     /* A move gains little unless the files have more than twice the size of the entries, plus a few segments. */
-    if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)SPARE_FILES * log->files->most_bytes)
+    if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)WASTED_FILES_MAX * log->files->most_bytes)
         return 0;
 
     mutex_lock(&log->lock);
-    uint64_t ret = log->segments_count < 2 ? 0 : last_in_oldest(log, &log->slots[number]);
+    uint64_t ret = log->segments_count < 2 ? 0 : last_in_oldest(log, &log->slots[slot_number]);
     mutex_unlock(&log->lock);
     return ret;
 }
@@ -1026,15 +1077,15 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
     log->next_number = 1;
 
     enum err err = raftlog_load(log, why);
-    log->movable_bytes = (int64_t)raftlog_bytes(log);
+    log->movable_bytes = (int64_t)raftlog_bytes(log); /* moves may at first write as much as the files hold */
     if (err == OK && log->segments_count == 0 && !creates)
         err = ERR_NOT_FOUND;
 
     /* Create a new log. The empty write syncs its first segment. */
     if (err == OK && log->segments_count == 0) {
-        err = begin_segment(log, 0, why);
+        err = begin_segment(log, /* more */ 0, why);
         if (err == OK)
-            err = raftlog_write(log, &(struct raftlog_batch){0}, true, why);
+            err = raftlog_write(log, &(struct raftlog_batch){0}, /* sync */ true, why);
     }
 
     if (err != OK) {
@@ -1058,7 +1109,7 @@ void raftlog_close(struct raftlog *log)
     for (uint32_t i = 0; i < log->slot_count; i++)
         free(log->slots[i].places);
     log->files->ops->free(log->files);
-    raftlog_batch_done(&log->own);
+    raftlog_batch_done(&log->first_write);
     buf_done(&log->strays);
     mutex_done(&log->write_lock);
     mutex_done(&log->lock);
@@ -1067,13 +1118,14 @@ void raftlog_close(struct raftlog *log)
     free(log);
 }
 
+/* Deletes the files whose numbers raftlog_load has listed in log->strays, because they are not part of the log. */
 enum err raftlog_sweep(struct raftlog *log, struct why *why)
 {
     enum err err = OK;
     for (size_t at = 0; err == OK && at < log->strays.len; at += sizeof(uint32_t)) {
-        uint32_t number;
-        memcpy(&number, log->strays.data + at, sizeof(number));
-        err = log->files->ops->remove(log->files, number, why);
+        uint32_t file_number;
+        memcpy(&file_number, log->strays.data + at, sizeof(file_number));
+        err = log->files->ops->remove(log->files, file_number, why);
     }
     buf_clear(&log->strays);
     return err;
@@ -1083,6 +1135,8 @@ void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret)
 {
     mutex_lock(&log->write_lock);
     uint32_t generation = last_segment(log)->generation;
+
+    /* After a seal, the next write goes to the next generation. */
     *ret = (struct raftlog_places){.synced = log->durable,
                                    .end = log->is_sealed ? place_of(generation + 1, 0) : place_of(generation, log->end),
                                    .damaged_to = log->damaged_to};

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft log of all slots: entries, and term, vote and commit index of each slot. One write and one sync store
- * the new data of all slots. README.md has the format. Thread: any; a batch belongs to one thread at a time. */
+/* The Raft log of all slots (the shards of the data): entries, and term, vote and commit index of each slot. One
+ * write and one sync store the new data of all slots. A batch collects the changes for one atomic write. An entry is
+ * lost if it belongs to a slot's log, but damage has destroyed it. README.md has the format. Thread: any; a batch
+ * belongs to one thread at a time. */
 #ifndef RAFTLOG_RAFTLOG_H
 #define RAFTLOG_RAFTLOG_H
 
@@ -60,6 +62,7 @@ void raftlog_batch_clear(struct raftlog_batch *batch);
 
 /* Adds an entry to the batch. It replaces the slot's entry with the same index, and all later ones. */
 void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry);
+/* Adds the slot's term, vote and commit index to the batch. */
 void raftlog_put_state(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_state *state);
 void raftlog_put_cut(struct raftlog_batch *batch, uint32_t slot, uint64_t from); /* removes [from, last] */
 /* Removes the entries up to index. The entry at index must be in the log, and have this term. */

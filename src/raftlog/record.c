@@ -1,11 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and verifies the records and segment headers of the Raft log. README.md has the format. */
+/* Encodes and verifies the records and segment headers of the Raft log. README.md has the format.
+ *
+ * Terms:
+ * - A record is a header and a body: a Raft entry, the state of a slot (a shard of the data), or a removal of
+ *   entries. A batch holds the records of one atomic write, from a START to an END record.
+ * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on.
+ * - A place is an address in the files: a generation and an offset in one number.
+ * - A segment's secret is a random number in its header. Valid records depend on it, so clients cannot forge them. A
+ *   record's tag is the low half of the secret.
+ * - The chain is the checksum of the record before a write. The START record repeats it, which ties each write to
+ *   the one before.
+ * - The owner is a number in each segment's header that identifies the data directory. */
 #include <string.h>
 
 #include "base/crc.h"
 #include "raftlog/internal.h"
 
-enum { LENGTH_AT = 4, CHAIN_AT = RECORD_HEAD_BYTES + 8, ALIGN = 8 };
+enum {
+    LENGTH_AT = 4,                    /* offset of the body's length in a record */
+    CHAIN_AT = RECORD_HEAD_BYTES + 8, /* offset of the chain in a START record */
+    ALIGN = 8                         /* records begin at multiples of this */
+};
 
 /* Rounds size up to a multiple of ALIGN. */
 static uint32_t align(size_t size)
@@ -14,7 +29,8 @@ static uint32_t align(size_t size)
 }
 
 /* ---- writing -------------------------------------------------------------------------------- */
-/* Appends a record's header, and returns its offset. The length, checksum, tag and `cuts` are filled in later. */
+/* Appends a record's header, and returns its offset. The fields that are 0 here are filled in later: the length by
+ * end_record, the checksum and the tag by record_finish, and the count of truncations (cuts) by raftlog.c. */
 static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
@@ -29,7 +45,7 @@ static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry
 }
 
 /* Finishes the record at offset `at`: sets its length, and pads it to a multiple of ALIGN. */
-static void put_end(struct buf *records, size_t at)
+static void end_record(struct buf *records, size_t at)
 {
     static const uint8_t zeros[ALIGN];
     size_t size = records->len - at;
@@ -37,14 +53,15 @@ static void put_end(struct buf *records, size_t at)
     buf_append(records, zeros, align(size) - size);
 }
 
-/* Begins a record in the batch, and returns its offset. An empty batch first gets its START record. */
-static size_t begin(struct raftlog_batch *batch, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
+/* Begins a record in the batch, and returns its offset, for end_record. An empty batch first gets its START record,
+ * whose body record_finish fills in. */
+static size_t begin_record(struct raftlog_batch *batch, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     if (batch->records.len == 0) {
-        size_t at = put_head(&batch->records, RECORD_START, 0, 0);
-        buf_put_le64(&batch->records, 0); /* durable */
+        size_t at = put_head(&batch->records, RECORD_START, /* entry_kind */ 0, /* slot */ 0);
+        buf_put_le64(&batch->records, 0); /* the place up to which the log is synced */
         buf_put_le32(&batch->records, 0); /* chain */
-        put_end(&batch->records, at);
+        end_record(&batch->records, at);
     }
 
     batch->count++;
@@ -55,21 +72,22 @@ static size_t begin(struct raftlog_batch *batch, enum record_kind kind, uint8_t 
 static void put_numbers(struct raftlog_batch *batch, enum record_kind kind, uint32_t slot, const uint64_t *numbers,
                         unsigned count)
 {
-    size_t at = begin(batch, kind, 0, slot);
+    size_t at = begin_record(batch, kind, /* entry_kind */ 0, slot);
     for (unsigned i = 0; i < count; i++)
         buf_put_le64(&batch->records, numbers[i]);
-    put_end(&batch->records, at);
+    end_record(&batch->records, at);
 }
 
+/* Appends a record that holds a Raft entry. kind is RECORD_ENTRY, or RECORD_MOVED for a copy. */
 static void put_entry(struct raftlog_batch *batch, enum record_kind kind, uint32_t slot,
                       const struct raftlog_entry *entry)
 {
-    buf_reserve(&batch->records, entry->payload.len + 64);
-    size_t at = begin(batch, kind, entry->kind, slot);
+    buf_reserve(&batch->records, entry->payload.len + 64); /* 64: enough for header, index, term and padding */
+    size_t at = begin_record(batch, kind, entry->kind, slot);
     buf_put_le64(&batch->records, entry->index);
     buf_put_le64(&batch->records, entry->term);
     buf_append_bytes(&batch->records, entry->payload);
-    put_end(&batch->records, at);
+    end_record(&batch->records, at);
 }
 
 void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry)
@@ -77,6 +95,7 @@ void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct 
     put_entry(batch, RECORD_ENTRY, slot, entry);
 }
 
+/* Adds a copy of an existing entry, so that the segment with the original can be deleted. */
 void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry)
 {
     put_entry(batch, RECORD_MOVED, slot, entry);
@@ -102,21 +121,23 @@ void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t inde
     put_numbers(batch, RECORD_RESET, slot, (const uint64_t[]){index, term}, 2);
 }
 
+/* Adds a record with the range of a slot's log. Each segment begins with these. */
 void record_put_bounds(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_bounds *bounds)
 {
     put_numbers(batch, RECORD_BOUNDS, slot, (const uint64_t[]){bounds->base, bounds->base_term, bounds->last}, 3);
 }
 
+/* Adds the record that marks a segment as complete. */
 void record_put_seal(struct raftlog_batch *batch)
 {
-    put_numbers(batch, RECORD_SEAL, 0, NULL, 0);
+    put_numbers(batch, RECORD_SEAL, /* slot */ 0, /* numbers */ NULL, /* count */ 0);
 }
 
 void record_put_end(struct raftlog_batch *batch)
 {
-    size_t at = begin(batch, RECORD_END, 0, 0);
-    buf_put_le32(&batch->records, 0);
-    put_end(&batch->records, at);
+    size_t at = begin_record(batch, RECORD_END, /* entry_kind */ 0, /* slot */ 0);
+    buf_put_le32(&batch->records, 0); /* record_finish fills in the checksum of the whole write */
+    end_record(&batch->records, at);
 }
 
 void raftlog_batch_done(struct raftlog_batch *batch)
@@ -131,11 +152,12 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* Computes the checksum of a record. Recovery scans damaged files for records, and so also reads payloads, in which
- * a client could have forged a record. To prevent that, a valid record depends on the segment's random secret: the
- * low half is the record's tag, and the high half goes into this checksum. */
+/* Computes the checksum of a record that is stored at `place`. Recovery scans damaged files for records, and so also
+ * reads payloads, in which a client could have forged a record. To prevent that, the high half of the segment's
+ * secret goes into the checksum. */
 static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
 {
+    /* The checksum begins with the place (8 bytes) and the high half of the secret (4 bytes), little-endian. */
     uint8_t bytes[12];
     for (unsigned i = 0; i < 8; i++)
         bytes[i] = (uint8_t)(place >> 8 * i);
@@ -163,7 +185,7 @@ uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES])
 }
 
 /* Whether a header has a known kind, and a body length that is possible for that kind. */
-static bool has_length(const uint8_t head[RECORD_HEAD_BYTES])
+static bool has_valid_kind_and_length(const uint8_t head[RECORD_HEAD_BYTES])
 {
     static const uint8_t lengths[RECORD_KINDS] = {
         [RECORD_START] = 12, [RECORD_STATE] = 24,  [RECORD_CUT] = 8, [RECORD_BASE] = 16,
@@ -217,7 +239,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
     uint32_t length = length_at(bytes.data);
     if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret)
         return false;
-    if (!has_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
+    if (!has_valid_kind_and_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
         return false;
 
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
@@ -234,14 +256,16 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 /* ---- the header of a segment ---------------------------------------------------------------- */
 #define MAGIC "LETHELOG"
 
-/* A segment's header is stored twice, because no record of the segment can be verified without its secret. */
+/* The size of each of the two copies of a segment's header, and offsets in a copy. */
 enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24, COPY_OWNER_AT = 28 };
+enum { MAGIC_BYTES = sizeof(MAGIC) - 1 };
 
 void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner)
 {
+    /* The header is stored twice, because no record of the segment can be verified without its secret. */
     for (unsigned copy = 0; copy < 2; copy++) {
         size_t at = buf->len;
-        buf_append(buf, MAGIC, 8);
+        buf_append(buf, MAGIC, MAGIC_BYTES);
         buf_put_le32(buf, RAFTLOG_VERSION);
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
@@ -250,30 +274,31 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, u
     }
 }
 
-/* Returns the generation in one copy of a segment's header, or 0 if the copy is invalid. */
-static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
+/* Parses one of the two copies of a segment's header. Returns its generation, or 0 if the copy is invalid. */
+static uint32_t parse_header_copy(const uint8_t *copy, uint64_t *ret_secret)
 {
     struct reader reader = reader_of(bytes_of(copy, COPY_BYTES));
-    struct bytes magic = reader_bytes(&reader, 8);
+    struct bytes magic = reader_bytes(&reader, MAGIC_BYTES);
     uint32_t version = reader_le32(&reader), generation = reader_le32(&reader);
     *ret_secret = reader_le64(&reader);
     uint32_t crc = reader_le32(&reader);
 
-    if (!bytes_is_equal(magic, bytes_of(MAGIC, 8)) || version != RAFTLOG_VERSION)
+    if (!bytes_is_equal(magic, bytes_of(MAGIC, MAGIC_BYTES)) || version != RAFTLOG_VERSION)
         return 0;
     return crc == crc32c(bytes_of(copy, COPY_CRC_AT)) ? generation : 0;
 }
 
 uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
 {
+    /* The header is stored twice. Use the first copy that is intact. */
     for (size_t at = 0; at < SEGMENT_HEAD_BYTES; at += COPY_BYTES) {
         struct reader reader = reader_of(bytes_of(head + at, COPY_BYTES));
-        struct bytes magic = reader_bytes(&reader, 8);
+        struct bytes magic = reader_bytes(&reader, MAGIC_BYTES);
         uint32_t version = reader_le32(&reader);
         (void)reader_bytes(&reader, 12); /* generation and secret */
         uint32_t crc = reader_le32(&reader);
 
-        if (bytes_is_equal(magic, bytes_of(MAGIC, 8)) && crc == crc32c(bytes_of(head + at, COPY_CRC_AT)))
+        if (bytes_is_equal(magic, bytes_of(MAGIC, MAGIC_BYTES)) && crc == crc32c(bytes_of(head + at, COPY_CRC_AT)))
             return version;
     }
     return 0;
@@ -287,14 +312,15 @@ uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES])
 
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
 {
-    static const uint8_t unused[COPY_BYTES];
+    static const uint8_t zeros[COPY_BYTES];
 
-    uint32_t generation = get_copy(head, ret_secret);
+    /* The header is stored twice. Use the second copy if the first is invalid. */
+    uint32_t generation = parse_header_copy(head, ret_secret);
     if (generation == 0)
-        generation = get_copy(head + COPY_BYTES, ret_secret);
+        generation = parse_header_copy(head + COPY_BYTES, ret_secret);
 
     /* A copy that is all zeros is not damage: a crash interrupted the writing or clearing of the header. */
-    bool has_zero_copy = memcmp(head, unused, COPY_BYTES) == 0 || memcmp(head + COPY_BYTES, unused, COPY_BYTES) == 0;
+    bool has_zero_copy = memcmp(head, zeros, COPY_BYTES) == 0 || memcmp(head + COPY_BYTES, zeros, COPY_BYTES) == 0;
     *ret_is_damaged = generation == 0 && !has_zero_copy;
     return generation;
 }
