@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes REQUEST and RESPONSE frames (call.h), which carry the calls that one node forwards to another.
- * request_fields and response_fields define the formats. */
+ * request_fields and response_fields define the formats.
+ *
+ * Terms:
+ * - A frame is one message on a connection between two nodes: a header, and a body.
+ * - A slot is a shard of the data, with its own Raft log.
+ * - The origin of a request is its request id and its trace id, which the receiver uses in its log messages.
+ * - `hops` counts how often a request has been forwarded.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/call.h"
 
 #include "base/codec.h"
@@ -60,6 +70,7 @@ enum err call_decode_request(struct bytes body, struct call_request *ret, struct
     return OK;
 }
 
+/* Writes or reads a response. A successful one must name the node that has executed the call (served_by). */
 static void response_fields(struct codec *codec, struct call_response *response)
 {
     CODEC_NUMBERS(codec, &response->id);
@@ -78,12 +89,12 @@ void call_encode_response(struct buf *buf, const struct call_response *response)
     assert(response->err != OK || response->served_by != 0);
     assert(response->result.len <= call_max_body_bytes());
 
-    struct call_response cut = *response;
-    if (cut.text.len > WIRE_WHY_MAX_BYTES)
-        cut.text.len = WIRE_WHY_MAX_BYTES;
+    struct call_response truncated = *response;
+    if (truncated.text.len > WIRE_WHY_MAX_BYTES)
+        truncated.text.len = WIRE_WHY_MAX_BYTES;
 
     struct codec codec = codec_writer(buf);
-    response_fields(&codec, &cut);
+    response_fields(&codec, &truncated);
 }
 
 enum err call_decode_response(struct bytes body, struct call_response *ret, struct why *why)

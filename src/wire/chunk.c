@@ -4,7 +4,18 @@
  *
  * A chunk's checksum is the CRC32C of session, term, number, row count, slot (le64, le64, le64, le32, le32), cursor
  * and encoded rows. So the receiver writes exactly the rows that the sender read at this cursor. It refuses a chunk
- * of another session or with a wrong cursor. */
+ * of another session or with a wrong cursor.
+ *
+ * Terms:
+ * - A slot is a shard of the data, with its own Raft log.
+ * - An install brings a replica of a slot up to date with database rows instead of log entries.
+ * - A chunk is one message of an install. The receiver asks with FETCH, whose credits say how many chunks may
+ *   follow. The sender answers with ROWS chunks, and then END, or STOP after an error.
+ * - The session is the id of the install. A cursor is a position in the slot's rows. A family is a kind of row.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/chunk.h"
 
 #include <inttypes.h>
@@ -18,6 +29,7 @@
 /* The most bytes that the other fields of a chunk add to one row. */
 enum { HEAD_MAX_BYTES = 8192 };
 
+/* Returns the largest value that a row may have, so that a chunk with this one row still fits into a frame. */
 size_t chunk_max_value_bytes(void)
 {
     return WIRE_BODY_MAX_BYTES - HEAD_MAX_BYTES - WIRE_ROW_KEY_MAX_BYTES;
@@ -30,6 +42,7 @@ static void put_le(uint8_t *at, uint64_t value, size_t len)
         at[i] = (uint8_t)(value >> (8 * i));
 }
 
+/* Returns the checksum of a ROWS chunk, as the comment at the top of the file defines it. */
 static uint32_t checksum_of(const struct chunk *chunk)
 {
     uint8_t head[32];
@@ -46,6 +59,7 @@ static uint32_t checksum_of(const struct chunk *chunk)
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
+/* Writes or reads one database row. */
 static void row_fields(struct codec *codec, struct chunk_row *row)
 {
     codec_u8(codec, &row->family, UINT8_MAX);
@@ -95,6 +109,9 @@ static void config_field(struct codec *codec, struct raft_config *config)
     buf_done(&encoded);
 }
 
+/* Writes or reads an END chunk. It has the last log entry that the rows reflect (target) and the Raft configuration
+ * there. It also has what the receiver must compare with its own result: the hash of the slot (digest), and the
+ * number of rows of each family. */
 static void end_fields(struct codec *codec, struct chunk_end *end)
 {
     CODEC_NUMBERS(codec, &end->number, &end->target.term, &end->target.index, &end->config_pos.term,
@@ -106,6 +123,7 @@ static void end_fields(struct codec *codec, struct chunk_end *end)
         CODEC_NUMBERS(codec, &end->counts[i]);
 }
 
+/* Writes or reads a chunk: the fields that all kinds have, and then those of its kind. */
 static void chunk_fields(struct codec *codec, struct chunk *chunk)
 {
     codec_u8(codec, &chunk->kind, CHUNK_STOP);
@@ -142,6 +160,7 @@ void chunk_encode(struct buf *buf, const struct chunk *chunk)
 
 /* ---- building -------------------------------------------------------------------------------- */
 
+/* Begins to build the ROWS chunks of an install. The first chunk gets this number. */
 void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term, uint64_t number)
 {
     *out = (struct chunk_out){.rows = BUF_INIT};
@@ -197,6 +216,7 @@ bool chunk_row_next(struct reader *rows, struct chunk_row *ret)
     if (rows->failed || reader_left(rows) == 0)
         return false;
 
+    /* Read through a codec, and copy its position and any failure back to the caller's reader. */
     struct codec codec = {.in = *rows};
     struct chunk_row row;
     row_fields(&codec, &row);

@@ -3,7 +3,19 @@
  * kind.
  *
  * The checksum covers the body first, then the rest of the header. A CRC is linear, so command_set_time can update
- * it from the old and the new header, without reading the body. */
+ * it from the old and the new header, without reading the body.
+ *
+ * Terms:
+ * - A command is the payload of a Raft log entry: one change to the data of a slot, which is a shard.
+ * - A channel is a named sequence of messages. A seq is the number of a message in its channel, and from_uid is the
+ *   user who has sent it.
+ * - A part of an APPEND has the messages for one channel. An original has what an imported message keeps from its
+ *   source, such as its seq and time.
+ * - The origin of a delete says who has asked for it and why. It is kept in the record of the delete.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/command.h"
 
 #include <inttypes.h>
@@ -32,6 +44,8 @@ static struct header header_of(const uint8_t *encoded)
     return ret;
 }
 
+/* Returns the checksum of an encoded command: that of its body, continued over the header without its checksum
+ * field. */
 static uint32_t checksum_of(struct bytes encoded)
 {
     struct header header = header_of(encoded.data);
@@ -49,14 +63,14 @@ static uint32_t crc_change(struct header difference)
 }
 
 /* Stores value as a little-endian number of len bytes. */
-static void set_number(uint8_t *at, uint64_t value, size_t len)
+static void store_le(uint8_t *at, uint64_t value, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         at[i] = (uint8_t)(value >> (8 * i));
 }
 
 /* Returns the little-endian number of len bytes at `at`. */
-static uint64_t get_number(const uint8_t *at, size_t len)
+static uint64_t load_le(const uint8_t *at, size_t len)
 {
     uint64_t value = 0;
     for (size_t i = 0; i < len; i++)
@@ -67,7 +81,7 @@ static uint64_t get_number(const uint8_t *at, size_t len)
 /* ---- checks --------------------------------------------------------------------------------- */
 
 /* Returns the flags that a command of this kind may have. */
-static uint16_t flags_of_kind(uint8_t kind)
+static uint16_t allowed_flags(uint8_t kind)
 {
     switch (kind) {
     case COMMAND_APPEND:
@@ -84,6 +98,8 @@ static uint16_t flags_of_kind(uint8_t kind)
     }
 }
 
+/* Returns the table (base/fields.h) that validates, writes and reads an original. Each row has the name of a member
+ * for errors, its type, its location and its highest value. */
 FIELDS_INLINE struct fields original_fields(const struct command_original *original)
 {
     static const struct field table[] = {
@@ -98,7 +114,8 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }
 
-/* Validates what an imported message keeps from its source. A hole is a range of seqs without messages. */
+/* Validates what an imported message keeps from its source. With an end_seq, the item is no message but a hole: the
+ * range of seqs from seq to end_seq, which has no messages. */
 static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
 {
     if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
@@ -108,6 +125,7 @@ static enum err check_original(const struct command *command, const struct comma
     return fields_check(original_fields(original), why);
 }
 
+/* Validates an APPEND: the number of its parts and messages, and each channel, message and original. */
 static enum err check_append(const struct command *command, struct why *why)
 {
     const struct command_append *append = &command->append;
@@ -165,16 +183,17 @@ static enum err check_origin(const struct delete_origin *origin, struct why *why
     return fields_check(delete_origin_fields(origin), why);
 }
 
+/* Validates an EDIT, which replaces the payload of a message if that message still has expected_version. */
 static enum err check_edit(const struct command_edit *edit, struct why *why)
 {
-    const struct message_body text = {.payload = edit->payload, .payload_encoding = edit->payload_encoding};
+    const struct message_body new_body = {.payload = edit->payload, .payload_encoding = edit->payload_encoding};
     if (edit->seq == 0 || edit->expected_version == 0 || edit->expected_version >= MESSAGE_VERSION_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "an edit needs a seq, and a version from 1 to %d",
                        MESSAGE_VERSION_MAX - 1);
 
     enum err err = channel_check(edit->channel, why);
     if (err == OK)
-        err = fields_check(message_fields(&text), why);
+        err = fields_check(message_fields(&new_body), why);
     return err == OK ? check_origin(&edit->origin, why) : err;
 }
 
@@ -182,7 +201,8 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
 {
     enum err err = channel_check(delete_->channel, why);
 
-    /* A delete may have no ranges if it records a demand: it has asked for messages that are gone already. */
+    /* A delete may have no ranges if it only records a demand: a client has asked to delete messages up to some seq,
+     * and they are gone already. */
     bool is_only_demand = delete_->ranges_count == 0 && delete_->origin.demand.last_seq != 0;
     if (err == OK && !is_only_demand)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
@@ -191,6 +211,7 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
     return err;
 }
 
+/* Validates a command that replaces the table of the cluster's members, by decoding the new table. */
 static enum err check_members(const struct command_members *command, struct why *why)
 {
     struct members table;
@@ -200,6 +221,8 @@ static enum err check_members(const struct command_members *command, struct why 
     return OK;
 }
 
+/* Validates a step of a delete job, which deletes the messages that match a selection in many channels. A job can
+ * also block a user, whose new messages are then refused. */
 static enum err check_delete_job(const struct command_delete_job *job, struct why *why)
 {
     bool is_unblock = job->step == DELETE_JOB_UNBLOCK;
@@ -218,6 +241,7 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     return err == OK ? check_origin(&job->origin, why) : err;
 }
 
+/* Validates the length of each user id. */
 static enum err check_users(const struct bytes *users, uint32_t count, struct why *why)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -226,6 +250,8 @@ static enum err check_users(const struct bytes *users, uint32_t count, struct wh
     return OK;
 }
 
+/* Validates a FORGET, which removes an empty channel together with its name. Only token_prefix, a beginning of the
+ * channel's id, may be kept of that name. */
 static enum err check_forget(const struct command_forget *forget, struct why *why)
 {
     if (forget->users_count > FORGET_USERS_MAX)
@@ -240,6 +266,7 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
     return err == OK ? check_origin(&forget->origin, why) : err;
 }
 
+/* Validates a DROP_TTLS, which removes deleted messages from the index of expiry times (ttls). */
 static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why *why)
 {
     if (drop->count == 0 || drop->count > DROP_TTLS_MAX)
@@ -251,6 +278,8 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
     return err;
 }
 
+/* Validates a DROP_SENDERS, which names users who have no message left in a channel, for their removal from the
+ * index of users. */
 static enum err check_drop_senders(const struct command_drop_senders *drop, struct why *why)
 {
     if (drop->users_count == 0 || drop->users_count > DROP_SENDERS_MAX)
@@ -261,6 +290,9 @@ static enum err check_drop_senders(const struct command_drop_senders *drop, stru
     return err == OK ? channel_check(drop->channel, why) : err;
 }
 
+/* Validates a PROOF, which records three log indexes. All replicas have applied the log up to `applied`. They have
+ * removed from their files the messages of urgent deletes (erasures) up to `erased`, and those of all deletes up to
+ * `purged`. So purged <= erased <= applied must hold. */
 static enum err check_proof(const struct command_proof *proof, struct why *why)
 {
     if (proof->erased > proof->applied)
@@ -271,9 +303,9 @@ static enum err check_proof(const struct command_proof *proof, struct why *why)
 }
 
 /* Validates everything of a command except its encoded size. */
-static enum err check_form(const struct command *command, struct why *why)
+static enum err check_content(const struct command *command, struct why *why)
 {
-    if ((command->flags & ~flags_of_kind(command->kind)) != 0)
+    if ((command->flags & ~allowed_flags(command->kind)) != 0)
         return why_set(why, ERR_BAD_PARAMETER, "invalid flags %#x for command %u", command->flags, command->kind);
 
     switch (command->kind) {
@@ -314,14 +346,15 @@ static enum err check_form(const struct command *command, struct why *why)
 
 /* ---- the body ------------------------------------------------------------------------------- */
 
-static void one_message(struct codec *codec, struct message_body *message)
+/* Writes or reads one message, as an element of a CODEC_ARRAY. */
+static void message_element_fields(struct codec *codec, struct message_body *message)
 {
     fields_codec(codec, message_fields(message));
 }
 
 enum part_option { PART_DELETE_VERSION = 1, PART_ORIGINALS = 2, PART_EXPECTS_MESSAGE = 4, PART_ALL = 7 };
 
-/* Returns the bits of enum part_option that apply to the part. */
+/* Returns the bits of enum part_option that say which optional fields the part has. */
 static uint8_t options_of(const struct command_part *part)
 {
     uint8_t options = 0;
@@ -337,7 +370,7 @@ static uint8_t options_of(const struct command_part *part)
 /* Writes or reads the messages of one channel. messages_max is how many messages the command may still have. */
 static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
-    codec_channel(codec, &part->channel, false);
+    codec_channel(codec, &part->channel, /* may_be_none */ false);
     codec_bool(codec, &part->has_expected_last_seq);
     if (part->has_expected_last_seq)
         CODEC_NUMBERS(codec, &part->expected_last_seq);
@@ -353,7 +386,7 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
 
-    CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);
+    CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, message_element_fields);
     if (!has_originals || codec->in.failed)
         return;
 
@@ -364,24 +397,26 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
         fields_codec(codec, original_fields(&part->originals[i]));
 }
 
-/* ENTRY_MESSAGES_MAX limits all parts together, so that a short command cannot make the decoder allocate much
- * memory. */
+/* Writes or reads the parts of an APPEND. ENTRY_MESSAGES_MAX limits the messages of all parts together, so that a
+ * short command cannot make the decoder allocate much memory. */
 static void append_fields(struct codec *codec, struct command_append *append)
 {
-    uint32_t left = ENTRY_MESSAGES_MAX;
+    uint32_t messages_left = ENTRY_MESSAGES_MAX;
     codec_count(codec, &append->parts_count, ENTRY_MESSAGES_MAX);
     if (codec_is_reading(codec))
         append->parts = arena_zero(codec->arena, append->parts_count * sizeof(*append->parts));
 
     for (uint32_t i = 0; i < append->parts_count && !codec->in.failed; i++) {
-        part_fields(codec, (struct command_part *)&append->parts[i], left);
-        left -= append->parts[i].messages_count;
+        part_fields(codec, (struct command_part *)&append->parts[i], messages_left);
+        messages_left -= append->parts[i].messages_count;
     }
 }
 
+/* Writes or reads a DELETE. A planned delete comes from a retention limit. It also has the state of the channel for
+ * which it was planned, because it applies only if that state still holds. */
 static void delete_fields(struct codec *codec, struct command_delete *delete_, bool is_planned)
 {
-    codec_channel(codec, &delete_->channel, false);
+    codec_channel(codec, &delete_->channel, /* may_be_none */ false);
     codec_ranges(codec, &delete_->ranges, &delete_->ranges_count, DELETE_RANGES_MAX);
     fields_codec(codec, delete_origin_fields(&delete_->origin));
 
@@ -391,6 +426,8 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
                       &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
 }
 
+/* Writes or reads a step of a delete job, which deletes the messages that match a selection in many channels. Every
+ * step has all fields, although it uses only some of them. */
 static void delete_job_fields(struct codec *codec, struct command_delete_job *job)
 {
     codec_u8(codec, &job->step, DELETE_JOB_STEP_LAST);
@@ -402,36 +439,43 @@ static void delete_job_fields(struct codec *codec, struct command_delete_job *jo
     CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
-static void one_user(struct codec *codec, struct bytes *from_uid)
+/* Writes or reads one user id, as an element of a CODEC_ARRAY. */
+static void user_element_fields(struct codec *codec, struct bytes *from_uid)
 {
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
 
+/* Writes or reads a FORGET, which removes an empty channel together with its name. struct command_forget explains
+ * the fields. */
 static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
-    codec_channel(codec, &forget->channel, false);
+    codec_channel(codec, &forget->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
-    CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, one_user);
+    CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
 }
 
+/* Writes or reads a DROP_SENDERS: the users who have no message left in a channel up to through_seq. */
 static void drop_senders_fields(struct codec *codec, struct command_drop_senders *drop)
 {
-    codec_channel(codec, &drop->channel, false);
+    codec_channel(codec, &drop->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &drop->through_seq);
-    CODEC_ARRAY(codec, drop->users, drop->users_count, DROP_SENDERS_MAX, one_user);
+    CODEC_ARRAY(codec, drop->users, drop->users_count, DROP_SENDERS_MAX, user_element_fields);
 }
 
+/* Writes or reads one element of a DROP_TTLS: a message, and the time at which it was to expire. */
 static void ttl_fields(struct codec *codec, struct command_ttl *row)
 {
-    codec_channel(codec, &row->channel, false);
+    codec_channel(codec, &row->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &row->expires_ms, &row->seq);
 }
 
-/* The format has no field for the action: it follows from a flag for REMOVE and from since_index. */
+/* Writes or reads a command that creates a consumer (a registered reader of changes), confirms its cursor, or
+ * removes it. The format has no field for the action. A flag marks REMOVE, and of the other two only CONFIRM has a
+ * since_index. */
 static void consumer_command_fields(struct codec *codec, struct command_consumer *command)
 {
     bool removes = command->action == CONSUMER_REMOVE;
@@ -449,7 +493,7 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
 
 static void edit_fields(struct codec *codec, struct command_edit *edit)
 {
-    codec_channel(codec, &edit->channel, false);
+    codec_channel(codec, &edit->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &edit->seq, &edit->expected_version);
     codec_fixed(codec, edit->salt, sizeof(edit->salt));
     codec_u8(codec, &edit->payload_encoding, PAYLOAD_JSON);
@@ -460,7 +504,7 @@ static void edit_fields(struct codec *codec, struct command_edit *edit)
 /* Writes or reads the body of a command, whose kind and flags must be set. */
 static void body_fields(struct codec *codec, struct command *command)
 {
-    struct command_set_retention *limits = &command->set_retention;
+    struct command_set_retention *limits = &command->set_retention; /* used only for COMMAND_SET_RETENTION */
     switch (command->kind) {
     case COMMAND_APPEND:
         append_fields(codec, &command->append);
@@ -478,7 +522,7 @@ static void body_fields(struct codec *codec, struct command *command)
         CODEC_NUMBERS(codec, &command->check.id);
         break;
     case COMMAND_SET_RETENTION:
-        codec_channel(codec, &limits->channel, false);
+        codec_channel(codec, &limits->channel, /* may_be_none */ false);
         CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes);
         break;
     case COMMAND_MEMBERS:
@@ -537,7 +581,7 @@ size_t command_size(const struct command *command)
 
 enum err command_check(const struct command *command, struct why *why)
 {
-    enum err err = check_form(command, why);
+    enum err err = check_content(command, why);
     if (err != OK)
         return err;
 
@@ -549,7 +593,7 @@ enum err command_check(const struct command *command, struct why *why)
 
 struct blob *command_encode(const struct command *command)
 {
-    assert(check_form(command, NULL) == OK);
+    assert(check_content(command, NULL) == OK);
 
     struct buf buf = BUF_INIT;
     put_command(&buf, command);
@@ -558,9 +602,9 @@ struct blob *command_encode(const struct command *command)
     /* Set the checksum last, because it covers the rest of the header too. */
     buf.data[OFFSET_VERSION] = COMMAND_VERSION;
     buf.data[OFFSET_KIND] = command->kind;
-    set_number(buf.data + OFFSET_FLAGS, command->flags, 2);
-    set_number(buf.data + OFFSET_TIME, command->time_ms, 8);
-    set_number(buf.data + OFFSET_CRC, checksum_of(buf_bytes(&buf)), 4);
+    store_le(buf.data + OFFSET_FLAGS, command->flags, 2);
+    store_le(buf.data + OFFSET_TIME, command->time_ms, 8);
+    store_le(buf.data + OFFSET_CRC, checksum_of(buf_bytes(&buf)), 4);
 
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
@@ -571,15 +615,16 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
     assert(command_kind_of(blob_bytes(encoded)) != 0);
 
+    /* Store the new time, and compute the XOR of the old and the new header. */
     struct header difference = header_of(encoded->data);
-    set_number(encoded->data + OFFSET_TIME, time_ms, 8);
+    store_le(encoded->data + OFFSET_TIME, time_ms, 8);
     struct header new = header_of(encoded->data);
     for (size_t i = 0; i < sizeof(new.bytes); i++)
         difference.bytes[i] ^= new.bytes[i];
 
     /* Update the checksum from the bits that have changed, so that the body need not be read. */
-    uint32_t crc = (uint32_t)get_number(encoded->data + OFFSET_CRC, 4);
-    set_number(encoded->data + OFFSET_CRC, crc ^ crc_change(difference), 4);
+    uint32_t crc = (uint32_t)load_le(encoded->data + OFFSET_CRC, 4);
+    store_le(encoded->data + OFFSET_CRC, crc ^ crc_change(difference), 4);
 }
 
 /* ---- decode --------------------------------------------------------------------------------- */
@@ -596,15 +641,15 @@ static enum err check_header(struct bytes encoded, struct why *why)
     if (version != COMMAND_VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "a command has version %u, this build knows %d: upgrade this node",
                        version, COMMAND_VERSION);
-    if (get_number(encoded.data + OFFSET_CRC, 4) != checksum_of(encoded))
+    if (load_le(encoded.data + OFFSET_CRC, 4) != checksum_of(encoded))
         return why_set(why, ERR_BAD_FORMAT, "a command fails its checksum");
 
     uint8_t kind = encoded.data[OFFSET_KIND];
     if (kind < COMMAND_APPEND || kind > COMMAND_KIND_LAST)
         return why_set(why, ERR_WRONG_FORMAT, "a command of kind %u, which this build does not know: upgrade this node",
                        kind);
-    uint16_t flags = (uint16_t)get_number(encoded.data + OFFSET_FLAGS, 2);
-    if ((flags & ~flags_of_kind(kind)) != 0)
+    uint16_t flags = (uint16_t)load_le(encoded.data + OFFSET_FLAGS, 2);
+    if ((flags & ~allowed_flags(kind)) != 0)
         return why_set(why, ERR_WRONG_FORMAT, "a command of kind %u with unknown flags %#x: upgrade this node", kind,
                        flags);
     return OK;
@@ -617,8 +662,8 @@ enum err command_decode(struct bytes encoded, struct arena *arena, struct comman
         return err;
 
     struct command command = {.kind = encoded.data[OFFSET_KIND]};
-    command.flags = (uint16_t)get_number(encoded.data + OFFSET_FLAGS, 2);
-    command.time_ms = get_number(encoded.data + OFFSET_TIME, 8);
+    command.flags = (uint16_t)load_le(encoded.data + OFFSET_FLAGS, 2);
+    command.time_ms = load_le(encoded.data + OFFSET_TIME, 8);
 
     struct codec codec =
         codec_reader(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES), arena);
@@ -627,7 +672,7 @@ enum err command_decode(struct bytes encoded, struct arena *arena, struct comman
         return why_set(why, ERR_BAD_FORMAT, "a command of kind %u has an invalid body", command.kind);
 
     /* The same checks apply as before encoding, but here a failure means that the data is invalid. */
-    if (check_form(&command, why) != OK) {
+    if (check_content(&command, why) != OK) {
         if (why != NULL)
             why->err = ERR_BAD_FORMAT;
         return ERR_BAD_FORMAT;

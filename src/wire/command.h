@@ -8,7 +8,17 @@
  *   4  le32 crc32c of the body, then of the header's other 12 bytes
  *   8  le64 time, ms since 1970; the leader sets it (command_set_time)
  *   16      body
- */
+ *
+ * Terms:
+ * - A slot is a shard of the data, with its own Raft log. Slot 0 also has the data of the whole cluster.
+ * - A channel is a named sequence of messages. A seq is the number of a message in its channel, and from_uid is the
+ *   user who has sent it.
+ * - A delete job deletes the messages that match a selection, in all slots.
+ * - To forget a channel is to remove it, once it is empty, together with its name.
+ * - To purge is to remove the bytes of deleted messages from all files. An erasure is a delete that is purged at
+ *   once.
+ * - An import stores messages from another system. It can keep their seqs, or else give each message an import
+ *   position, by which a repeated import is detected. */
 #ifndef WIRE_COMMAND_H
 #define WIRE_COMMAND_H
 
@@ -31,7 +41,7 @@ enum command_kind {
     COMMAND_APPEND = 1,
     COMMAND_DELETE = 2,
     COMMAND_DEDUP_GENERATION = 3, /* starts a new generation and drops expired ones */
-    COMMAND_RAISE_FLOOR = 4,      /* removes delete records up to an index */
+    COMMAND_RAISE_FLOOR = 4,      /* removes the records of deletes up to a log index, the floor */
     COMMAND_CHECK = 5,            /* every replica computes the digest of its rows at this index */
     COMMAND_SET_RETENTION = 6,
     COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
@@ -74,6 +84,7 @@ enum {
     RUNNING_ELSEWHERE_FACTOR = 2
 };
 
+/* Returns how many delete jobs may run at once. A job has one part in each slot, and the parts are limited too. */
 static inline uint32_t running_jobs_max(uint32_t slot_count)
 {
     return MIN((uint32_t)RUNNING_JOBS_MAX, RUNNING_PARTS_MAX / slot_count);
@@ -97,6 +108,7 @@ struct command_original {
     struct import_position import_position;
 };
 
+/* Whether a message has a seq or an import position from its source. A timestamp alone does not count. */
 static inline bool command_original_is_import(const struct command_original *original)
 {
     return original->seq != 0 || original->import_position.count != 0;
@@ -199,7 +211,8 @@ struct command_forget {
     struct bytes foreign_consumers; /* for struct channel_trace */
 };
 
-/* Whether a prefix may remain of a channel that is forgotten. The id must begin with it, and must be longer. */
+/* Whether this prefix of a channel's id may stay stored after the channel is forgotten. The id must begin with it,
+ * and must be longer, so that the whole name never remains. */
 static inline bool command_may_keep_prefix(struct channel channel, struct bytes prefix)
 {
     return prefix.len < channel.id.len && bytes_has_prefix(channel.id, prefix);

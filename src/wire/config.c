@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes Raft configurations, for CONFIG entries and for installs. config.h describes the format. */
+/* Encodes and decodes Raft configurations, for CONFIG entries and for installs. config.h describes the format.
+ *
+ * Terms:
+ * - A slot is a shard of the data, with its own Raft log.
+ * - A Raft configuration lists the members of a slot: voters, and learners, which do not vote. voters_old and
+ *   learners_next are used only during a change of the members.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/config.h"
 
 #include "base/codec.h"
@@ -52,11 +61,11 @@ void wire_config_encode(struct buf *buf, const struct raft_config *config)
 
     size_t begin = buf->len;
     buf_put_u8(buf, WIRE_CONFIG_VERSION);
-    buf_put_le32(buf, 0);
+    buf_put_le32(buf, 0); /* space for the checksum */
     struct codec codec = codec_writer(buf);
     config_fields(&codec, (struct raft_config *)config);
 
-    /* Fill in the checksum, for which the header has left space. */
+    /* Fill in the checksum of the lists. */
     size_t body = begin + OFFSET_BODY;
     buf_set_le32(buf, begin + OFFSET_CRC, crc32c(bytes_of(buf->data + body, buf->len - body)));
 }

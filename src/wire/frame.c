@@ -3,7 +3,10 @@
  *
  * The length of a frame must be used before the checksum can be verified, because the checksum covers the body. So
  * each kind has a maximum length, and the buffer grows with the received data, not with the announced length. At
- * worst, a wrong length stalls the connection until it times out. */
+ * worst, a wrong length stalls the connection until it times out.
+ *
+ * A frame is one message on a connection between two nodes: a header of FRAME_HEADER_BYTES, and a body. A connection
+ * begins with a handshake of HELLO frames; only after it is the reader trusted, and accepts other kinds. */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -83,6 +86,7 @@ void frame_encode(struct buf *buf, enum frame_kind kind, struct bytes body)
     frame_end(buf, begin);
 }
 
+/* Appends a PING frame, or the PONG that answers one by repeating its number. */
 void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number)
 {
     size_t begin = frame_begin(buf, is_pong ? FRAME_PONG : FRAME_PING);
@@ -90,6 +94,7 @@ void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number)
     frame_end(buf, begin);
 }
 
+/* Reads the number in the body of a PING or PONG frame. */
 enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *why)
 {
     struct reader reader = reader_of(body);
@@ -100,6 +105,7 @@ enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *
     return OK;
 }
 
+/* Appends the body of a CLOCK frame, with which nodes compare their clocks. struct frame_clock explains the fields. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock)
 {
     buf_put_le64(body, clock->asked_ms);
@@ -110,6 +116,7 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->last_full_backup_ms);
 }
 
+/* Reads what frame_put_clock has written. *ret is overwritten even if the body is invalid. */
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
 {
     struct reader reader = reader_of(body);
@@ -182,8 +189,9 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     return OK;
 }
 
-/* Parses the frame at reader->at, like frame_reader_next. If the frame is too large (skip_above), sets skip_left and
- * returns without a frame. */
+/* Parses the frame at reader->at into *ret, and moves past it. *ret_has is false if the frame is not complete yet.
+ * It is also false if the body is longer than skip_above: then skip_left is set to the bytes that the caller must
+ * discard. */
 static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
     size_t len_left = reader->buf.len - reader->at;

@@ -1,6 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the HELLO and HELLO_REPLY frames of the handshake (hello.h). This file checks only their form;
- * net/greet.c decides whether to accept the peer. */
+ * net/greet.c decides whether to accept the peer.
+ *
+ * Terms:
+ * - A frame is one message on a connection between two nodes: a header, and a body.
+ * - Each node introduces itself with a struct hello, which hello.h explains field by field. A lane is the purpose of
+ *   the connection. `starts` identifies the sender's earlier process starts, with HELLO_START_BYTES for each.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/hello.h"
 
 #include "base/channel.h"
@@ -15,6 +24,8 @@ static bool is_printable(struct bytes text, size_t max)
     return text.len <= max && utf8_is_valid(text) && !utf8_has_control(text);
 }
 
+/* Whether the range of protocol versions, the lane, the node ids and the number of slots (shards) are within their
+ * limits. `to` may be 0, for an unknown receiver. */
 static bool has_valid_numbers(const struct hello *hello)
 {
     if (hello->version_min == 0 || hello->version_min > hello->version_max)
@@ -26,6 +37,7 @@ static bool has_valid_numbers(const struct hello *hello)
     return hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX;
 }
 
+/* Whether the names and other texts are valid. Only the sender's name and cluster_id must not be empty. */
 static bool has_valid_texts(const struct hello *hello)
 {
     if (!name_is_valid(bytes_of_string(hello->name)))
@@ -41,13 +53,14 @@ static bool has_valid_texts(const struct hello *hello)
            is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) && is_printable(hello->zone, WIRE_ZONE_MAX_BYTES);
 }
 
-static bool is_valid(const struct hello *hello)
+static bool is_valid_hello(const struct hello *hello)
 {
     if (!has_valid_numbers(hello) || !has_valid_texts(hello))
         return false;
     return hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
+/* Writes or reads a HELLO. Reading fails unless the whole of it is valid. */
 static void hello_fields(struct codec *codec, struct hello *hello)
 {
     codec_u16(codec, &hello->version_min, UINT16_MAX);
@@ -72,9 +85,11 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
     codec_bool(codec, &hello->standing.is_living);
 
-    codec_check(codec, is_valid(hello));
+    codec_check(codec, is_valid_hello(hello));
 }
 
+/* Writes or reads a HELLO_REPLY: whether the connection is accepted, the protocol version that it will use, and the
+ * HELLO of the replying node. */
 static void reply_fields(struct codec *codec, struct hello_reply *reply)
 {
     codec_err(codec, &reply->err);
@@ -86,7 +101,7 @@ static void reply_fields(struct codec *codec, struct hello_reply *reply)
 
 void hello_encode(struct buf *buf, const struct hello *hello)
 {
-    assert(is_valid(hello));
+    assert(is_valid_hello(hello));
     size_t begin = frame_begin(buf, FRAME_HELLO);
     struct codec codec = codec_writer(buf);
     hello_fields(&codec, (struct hello *)hello);
@@ -95,15 +110,15 @@ void hello_encode(struct buf *buf, const struct hello *hello)
 
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply)
 {
-    assert((reply->err == OK) == (reply->version != 0) && is_valid(&reply->hello));
+    assert((reply->err == OK) == (reply->version != 0) && is_valid_hello(&reply->hello));
 
-    struct hello_reply cut = *reply;
-    if (cut.text.len > WIRE_WHY_MAX_BYTES)
-        cut.text.len = WIRE_WHY_MAX_BYTES;
+    struct hello_reply truncated = *reply;
+    if (truncated.text.len > WIRE_WHY_MAX_BYTES)
+        truncated.text.len = WIRE_WHY_MAX_BYTES;
 
     size_t begin = frame_begin(buf, FRAME_HELLO_REPLY);
     struct codec codec = codec_writer(buf);
-    reply_fields(&codec, &cut);
+    reply_fields(&codec, &truncated);
     frame_end(buf, begin);
 }
 
@@ -119,6 +134,7 @@ enum err hello_decode(struct bytes body, struct hello *ret, struct why *why)
     return OK;
 }
 
+/* Ignores bytes after the known fields, because a later version may append fields. */
 enum err hello_decode_reply(struct bytes body, struct hello_reply *ret, struct why *why)
 {
     struct codec codec = codec_reader(body, NULL);

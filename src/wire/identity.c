@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares, formats and encodes the identity of a cluster (identity.h), for handshakes and for the data directory. */
+/* Compares, formats and encodes the identity of a cluster (identity.h), for handshakes and for the data directory.
+ *
+ * The identity is a random number, and the time at which the cluster began. All zeros means none. A restore from a
+ * backup makes a new cluster, whose number has a new first half and the old second half. Clusters that share only
+ * the second half are relatives. The first half identifies a history: the life of a cluster between two restores. */
 #include "wire/identity.h"
 
 #include <stdio.h>
@@ -51,23 +55,27 @@ struct date {
     unsigned year, month, day;
 };
 
-/* Converts days since 1970 to a Gregorian date. It counts from 1 March of the year 0, so that leap days come last. */
+/* Converts days since 1970 to a Gregorian date. It counts from 1 March of the year 0, so that a leap day is the last
+ * day of its year. */
 static struct date date_of(uint64_t days)
 {
     enum { DAYS_BEFORE_1970 = 719468, ERA_DAYS = 146097 };
-    uint64_t at = days + DAYS_BEFORE_1970, era = at / ERA_DAYS, day = at % ERA_DAYS;
+    uint64_t since_year_0 = days + DAYS_BEFORE_1970;
+    uint64_t era = since_year_0 / ERA_DAYS, day_of_era = since_year_0 % ERA_DAYS;
 
-    /* An era is 400 years, after which the calendar repeats. Leaving out the leap days so far gives the year of the
-     * era. */
-    uint64_t year = (day - day / 1460 + day / 36524 - day / 146096) / 365;
+    /* An era is 400 years, after which the calendar repeats. Subtract the leap days so far, so that every year has
+     * 365 days. Every 4th year has one (1460 days), except every 100th (36524 days); the era's last day is one too. */
+    uint64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
 
     /* From March on, every five months have 153 days. Months 10 and 11 are January and February of the next year. */
-    uint64_t of_year = day - (365 * year + year / 4 - year / 100), month = (5 * of_year + 2) / 153;
-    return (struct date){.year = (unsigned)(year + era * 400 + (month >= 10)),
-                         .month = (unsigned)(month < 10 ? month + 3 : month - 9),
-                         .day = (unsigned)(of_year - (153 * month + 2) / 5 + 1)};
+    uint64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    uint64_t month_from_march = (5 * day_of_year + 2) / 153;
+    return (struct date){.year = (unsigned)(year_of_era + era * 400 + (month_from_march >= 10)),
+                         .month = (unsigned)(month_from_march < 10 ? month_from_march + 3 : month_from_march - 9),
+                         .day = (unsigned)(day_of_year - (153 * month_from_march + 2) / 5 + 1)};
 }
 
+/* Formats an identity for people: the first half of the number in hex, and the day on which the cluster began. */
 struct cluster_identity_text cluster_identity_text(const struct cluster_identity *identity)
 {
     enum { DAY_MS = 86400000, DAYS_MAX = 2932896 /* 9999-12-31 */ };
@@ -97,12 +105,15 @@ void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity 
     struct codec codec = codec_writer(buf);
     cluster_identity_fields(&codec, (struct cluster_identity *)identity);
 
+    /* The table is stored as a block, a length and bytes. Without members the block is empty. */
     if (first->rows_count > 0)
         members_encode(&table, first);
     buf_put_block(buf, buf_bytes(&table));
     buf_done(&table);
 }
 
+/* Reads what cluster_identity_encode_row has written: the identity, and the table of the cluster's first members,
+ * which may be empty. */
 enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
                                      struct why *why)
 {

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the marker of an unfinished install (marker.h). Format: u8 version, u8 kind; le64 session, term,
  * from, base; le64 term and index of the target, then of the configuration; the configuration as wire/config.h encodes
- * it, with its checksum. */
+ * it, with its checksum.
+ *
+ * An install brings a replica of a slot (a shard of the data) up to date with database rows instead of log entries.
+ * The replica stores a marker while the install runs, so that it knows after a restart that its rows are incomplete.
+ * The session is the id of the install, and the target is the last log entry that the rows reflect. */
 #include "wire/marker.h"
 
 #include "wire/config.h"
@@ -57,6 +61,8 @@ struct marker marker_of_removed(const struct raft_config *config)
     return (struct marker){.install = {.session = SESSION_REMOVED, .kind = RAFT_FULL, .config = *config}};
 }
 
+/* Whether the marker is from marker_of_removed: it stands for a replica that was removed from this node, and not for
+ * a real install. */
 bool marker_is_removed(const struct marker *marker)
 {
     return marker->from == 0 && marker->install.session == SESSION_REMOVED;

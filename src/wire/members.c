@@ -1,6 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Searches, copies, validates and encodes the member table (members.h). src/node/members decides how the table
- * changes. */
+ * changes.
+ *
+ * Terms:
+ * - The table has a row for each node that is or was in the cluster. A member is live unless it has been removed.
+ * - A slot is a shard of the data. Its place (placement) lists the nodes that should be its voters.
+ * - An operation is a change of the members that an operator has started. To allow its cancellation, it keeps the
+ *   previous state of the rows that it has changed (`rows`), and the previous places of the slots (`moves`).
+ *   `earlier` has the operations before the latest one.
+ * - An incarnation is the random id of a node's data directory; 0 means unknown.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/members.h"
 
 #include <stdlib.h>
@@ -27,6 +39,8 @@ void members_operation_clear(struct members_operation *operation)
     *operation = (struct members_operation){0};
 }
 
+/* Makes a deep copy, which the caller frees with members_done. The earlier operations own no arrays, so the
+ * assignment of the struct copies them. */
 void members_copy(const struct members *from, struct members *ret)
 {
     *ret = *from;
@@ -100,6 +114,7 @@ bool members_is_live(const struct members_row *row)
     return row != NULL && row->state != MEMBERS_REMOVED;
 }
 
+/* Whether the node is one of those on which a slot is placed. */
 bool members_has(const struct members_place *place, node_id id)
 {
     return wire_ids_have(place->ids, place->count, id);
@@ -115,6 +130,7 @@ static void text_field(struct codec *codec, char *value, size_t size)
     codec_check(codec, utf8_is_valid(text) && !utf8_has_control(text));
 }
 
+/* Writes or reads the row of one member. Its name may be empty. */
 static void row_fields(struct codec *codec, struct members_row *row)
 {
     codec_u64(codec, &row->id, WIRE_NODE_ID_MAX);
@@ -139,7 +155,7 @@ static void place_fields(struct codec *codec, struct members_place *place)
 }
 
 /* Writes or reads the state that a member had before an operation. */
-static void was_fields(struct codec *codec, struct members_was *was)
+static void previous_row_fields(struct codec *codec, struct members_was *was)
 {
     codec_u64(codec, &was->id, WIRE_NODE_ID_MAX);
     codec_u8(codec, &was->state, MEMBERS_LEAVING);
@@ -147,12 +163,13 @@ static void was_fields(struct codec *codec, struct members_was *was)
 }
 
 /* Writes or reads the placement that a slot had before an operation. */
-static void moved_fields(struct codec *codec, struct members_moved *moved)
+static void previous_place_fields(struct codec *codec, struct members_moved *moved)
 {
     codec_u32(codec, &moved->slot, SLOTS_MAX - 1);
     place_fields(codec, &moved->from);
 }
 
+/* Writes or reads an operation. If there is none, only its state is stored. */
 static void operation_fields(struct codec *codec, struct members_operation *operation)
 {
     codec_u8(codec, &operation->state, MEMBERS_OPERATION_CANCELLED);
@@ -166,10 +183,11 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
 
-    CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, was_fields);
-    CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, moved_fields);
+    CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
+    CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_place_fields);
 }
 
+/* Writes or reads the whole table, except the version byte before it. */
 static void members_fields(struct codec *codec, struct members *members)
 {
     codec_u8(codec, &members->replica_count, RAFT_MEMBERS_MAX);
@@ -234,7 +252,9 @@ static bool is_operation_valid(const struct members *members, const struct membe
     return true;
 }
 
-static bool is_valid(const struct members *members)
+/* Whether the parts of a decoded table are consistent with each other. The codec has checked only the limits of
+ * single fields. */
+static bool is_table_valid(const struct members *members)
 {
     if (members->replica_count == 0 || !are_rows_valid(members) || !is_operation_valid(members, &members->operation))
         return false;
@@ -271,12 +291,12 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     arena_init(&arena);
     struct codec codec = codec_reader(bytes, &arena);
     uint8_t version;
-    codec_u8(&codec, &version, MEMBERS_VERSION);
+    codec_u8(&codec, &version, MEMBERS_VERSION); /* only skips the byte, which was checked above */
     codec_check(&codec, bytes.len <= MEMBERS_MAX_BYTES);
     struct members members = {0};
     members_fields(&codec, &members);
 
-    bool is_good = codec_is_done(&codec) && is_valid(&members);
+    bool is_good = codec_is_done(&codec) && is_table_valid(&members);
     for (uint32_t i = 0; i < members.earlier_count; i++) {
         members.earlier[i].rows = NULL; /* these empty arrays point into the arena, which is freed below */
         members.earlier[i].moves = NULL;

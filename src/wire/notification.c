@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes NOTIFICATION frames (notification.h): subscriptions to slots, and notifications of the channels
- * that have changed. */
+ * that have changed.
+ *
+ * Terms:
+ * - A slot is a shard of the data, with its own Raft log.
+ * - A node that cannot read a slot itself subscribes to it at another node. Subscriptions and notifications have the
+ *   same format.
+ * - A channel is a named sequence of messages. A change is the hash of a channel, and the index of the log entry
+ *   that has changed it.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/notification.h"
 
 #include "base/codec.h"
@@ -10,6 +21,8 @@ static void change_fields(struct codec *codec, struct wire_change *change)
     CODEC_NUMBERS(codec, &change->channel, &change->index);
 }
 
+/* Writes or reads the changes of one slot in the log entries after `after`, up to `through`. If is_listed is false,
+ * the list is not complete, and any channel may have changed. */
 static void slot_fields(struct codec *codec, struct wire_slot_notification *notification)
 {
     codec_u32(codec, &notification->slot, SLOTS_MAX - 1);

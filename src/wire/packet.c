@@ -3,7 +3,19 @@
  * from_boot, term), then the optional fields whose bits are set in the mask, in the order of these bits. The mask
  * does not depend on the kind, so src/raft can use more fields without a change here.
  *
- * An entry stores its term as the difference from the previous term, which cannot be negative. Its index is implied. */
+ * An entry stores its term as the difference from the previous term, which cannot be negative. Its index is implied.
+ *
+ * Terms:
+ * - A packet is a Raft message of one slot, which is a shard of the data. A frame carries many packets from one node
+ *   to another.
+ * - A pos is the term and index of a log entry. `boot` is a node's start counter.
+ * - An install brings a replica of a slot up to date with database rows instead of log entries.
+ * - A Raft configuration lists the members of a slot: voters, and learners, which do not vote. voters_old and
+ *   learners_next are used only during a change of the members.
+ * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
+ *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
+ *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
+ *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
 #include "wire/packet.h"
 
 #include "base/blob.h"
@@ -31,8 +43,10 @@ enum {
     PACKET_BYTES_MIN = 7, /* slot, kind, mask, from, to, from_boot, term */
     VARINT_MAX = 10,
     /* The most bytes of a packet without its entries. */
-    PACKET_BYTES_MAX = 3 + 21 * VARINT_MAX + 2 + 3 + WIRE_CONFIG_MAX_BYTES,
-    ENTRY_HEAD_MAX = 1 + VARINT_MAX + 5
+    PACKET_HEAD_BYTES_MAX = 3 + 21 * VARINT_MAX + 2 + 3 + WIRE_CONFIG_MAX_BYTES,
+
+    /* The most bytes of an entry without its payload: kind, increase of the term, length of the payload. */
+    ENTRY_HEAD_BYTES_MAX = 1 + VARINT_MAX + 5
 };
 
 /* Log indexes are below this limit, because a message id has only so many bits for the index. */
@@ -40,37 +54,39 @@ static const raft_index INDEX_LIMIT = (raft_index)1 << MESSAGE_ID_INDEX_BITS;
 
 /* ---- fields --------------------------------------------------------------------------------- */
 
-static bool has_pos(struct raft_pos pos)
+static bool is_pos_set(struct raft_pos pos)
 {
     return pos.term != 0 || pos.index != 0;
 }
 
-static bool has_config(const struct raft_config *config)
+static bool is_config_set(const struct raft_config *config)
 {
     return config->voters_count > 0 || config->voters_old_count > 0 || config->learners_count > 0 ||
            config->learners_next_count > 0;
 }
 
-static bool has_install(const struct raft_install *install)
+/* Whether any member of the install other than its session is set. The session has its own bit in the mask, because
+ * replies carry it alone. */
+static bool is_install_set(const struct raft_install *install)
 {
-    return install->kind != RAFT_INSTALL_NONE || install->base != 0 || has_pos(install->target) ||
-           has_pos(install->config_pos) || has_config(&install->config);
+    return install->kind != RAFT_INSTALL_NONE || install->base != 0 || is_pos_set(install->target) ||
+           is_pos_set(install->config_pos) || is_config_set(&install->config);
 }
 
 /* Returns the mask of the optional fields that are not zero, and so must be encoded. */
-static uint16_t fields_of(const struct raft_packet *packet)
+static uint16_t field_mask_of(const struct raft_packet *packet)
 {
     uint16_t ret = 0;
     ret |= packet->flags != 0 ? FIELD_FLAGS : 0;
     ret |= packet->to_boot != 0 ? FIELD_TO_BOOT : 0;
-    ret |= has_pos(packet->pos) ? FIELD_POS : 0;
-    ret |= has_pos(packet->hint) ? FIELD_HINT : 0;
+    ret |= is_pos_set(packet->pos) ? FIELD_POS : 0;
+    ret |= is_pos_set(packet->hint) ? FIELD_HINT : 0;
     ret |= packet->commit != 0 ? FIELD_COMMIT : 0;
     ret |= packet->applied != 0 ? FIELD_APPLIED : 0;
     ret |= packet->number != 0 ? FIELD_NUMBER : 0;
     ret |= packet->disk_free_mb != 0 ? FIELD_DISK_FREE : 0;
     ret |= packet->install.session != 0 ? FIELD_SESSION : 0;
-    ret |= has_install(&packet->install) ? FIELD_INSTALL : 0;
+    ret |= is_install_set(&packet->install) ? FIELD_INSTALL : 0;
     ret |= packet->entries_count != 0 ? FIELD_ENTRIES : 0;
     ret |= packet->tick != 0 || packet->echo != 0 ? FIELD_TICK : 0;
     return ret;
@@ -98,6 +114,7 @@ static void read_config(struct packet_codec *packets, struct bytes encoded, stru
     }
 }
 
+/* Writes or reads the description of an install, without its session. A flag says whether a configuration follows. */
 static void install_fields(struct packet_codec *packets, struct raft_install *install)
 {
     struct codec *codec = &packets->codec;
@@ -106,11 +123,12 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     pos_fields(codec, &install->target);
     pos_fields(codec, &install->config_pos);
 
-    bool is_config_present = has_config(&install->config);
+    bool is_config_present = is_config_set(&install->config);
     codec_bool(codec, &is_config_present);
     if (!is_config_present)
         return;
 
+    /* The configuration has its own format (wire/config.h), and is stored here as a block of bytes. */
     struct buf encoded = BUF_INIT;
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, &install->config);
@@ -178,6 +196,8 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
     struct codec *codec = &packets->codec;
     uint32_t count = packet->entries_count, left = packets->entries_left;
     codec_count(codec, &count, MIN(left, WIRE_PACKET_ENTRIES_MAX));
+
+    /* A packet with this field has at least one entry, and the index of its last one must be below INDEX_LIMIT. */
     codec_check(codec, count > 0 && packet->pos.index <= INDEX_LIMIT - 1 - count);
 
     struct raft_pos before = packet->pos;
@@ -205,10 +225,11 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
     }
 }
 
+/* Writes or reads one packet. `fields` is the mask: a writer computes it, and a reader gets it from the input. */
 static void packet_fields(struct packet_codec *packets, struct raft_packet *packet)
 {
     struct codec *codec = &packets->codec;
-    uint16_t fields = codec_is_reading(codec) ? 0 : fields_of(packet);
+    uint16_t fields = codec_is_reading(codec) ? 0 : field_mask_of(packet);
 
     /* All packets have these fields. */
     codec_u32(codec, &packet->slot, SLOTS_MAX - 1);
@@ -249,10 +270,10 @@ static void packet_fields(struct packet_codec *packets, struct raft_packet *pack
 
 size_t packet_max_bytes(const struct raft_packet *packet)
 {
-    size_t ret = PACKET_BYTES_MAX;
+    size_t ret = PACKET_HEAD_BYTES_MAX;
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
-        ret += ENTRY_HEAD_MAX;
+        ret += ENTRY_HEAD_BYTES_MAX;
         if (entry->payload != NULL)
             ret += entry->payload->len;
         else if (entry->config != NULL)
@@ -281,6 +302,7 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count <= WIRE_PACKET_ENTRIES_MAX);
     assert(packet->entries_count == 0 || packet->entries != NULL);
 
+    /* The frame is full when it reaches its limit of packets, of entries or of bytes. */
     size_t used = out->buf->len - out->begin - FRAME_HEADER_BYTES;
     if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
         return false;
@@ -296,6 +318,7 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
 
 void packet_out_end(struct packet_out *out)
 {
+    /* Fill in the number of packets, as two little-endian bytes, for which packet_out_begin has left space. */
     out->buf->data[out->count_at] = (uint8_t)out->count;
     out->buf->data[out->count_at + 1] = (uint8_t)(out->count >> 8);
     frame_end(out->buf, out->begin);
