@@ -1,6 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Write batches. The store_put_* and store_remove_* functions encode rows (layout.c, record.c) into a batch, and the
- * store_write* functions pass the batch to the engine and the Raft log. */
+ * store_write* functions pass the batch to the engine and the Raft log.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - The *engine* is the key-value database under the store (engine.h).
+ * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
+ *   expire together.
+ * - A *user row* says that a user has written in a channel.
+ * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
+ * - A *range tombstone* is RocksDB's mark that removes a whole range of keys.
+ *
+ * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -114,9 +130,9 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
-/* Counts the batch's range tombstones, and starts a flush when TOMBSTONES_MAX have accumulated. Each range tombstone
- * in memory makes reads slower. */
-static void count_tombstones(struct store *store, const struct store_batch *batch)
+/* Counts the range tombstones of a written batch. When TOMBSTONES_MAX have accumulated, starts a flush, which moves
+ * them from memory to a file: each one in memory makes reads slower. */
+static void count_tombstones_and_flush(struct store *store, const struct store_batch *batch)
 {
     if (batch->tombstones == 0)
         return;
@@ -126,13 +142,13 @@ static void count_tombstones(struct store *store, const struct store_batch *batc
         return;
 
     atomic_store(&store->tombstones, 0);
-    enum err err = store->engine->ops->flush(store->engine, false, NULL);
+    enum err err = store->engine->ops->flush(store->engine, /* wait */ false, NULL);
     if (err != OK && err != ERR_DISK_FULL) /* on a full disk, reads just stay slower until the next flush */
         atomic_store(&store->flush_failed, true);
 }
 
 /* Copies the applied positions of a written batch to the store's memory, for store_last_applied. */
-static void take_applied(struct store *store, const struct store_batch *batch)
+static void remember_applied(struct store *store, const struct store_batch *batch)
 {
     if (batch->applied_count == 0)
         return;
@@ -151,15 +167,16 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     if (err != OK)
         return err;
 
-    take_applied(store, batch);
+    remember_applied(store, batch);
     atomic_fetch_add(&store->writes, 1);
     atomic_fetch_add(&store->synced_writes, sync);
     atomic_fetch_add(&store->written_bytes, batch->bytes);
     atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
-    count_tombstones(store, batch);
+    count_tombstones_and_flush(store, batch);
 
-    /* The caller will rely on synced rows, so a later start must notice if they are gone. The promise file is absent
-     * only while store_open replaces a lost one. */
+    /* The caller will rely on synced rows, so a later start must notice if they are gone. For that, the promise file
+     * (promise.c) gets the number of the last synced batch. That file is absent only while store_open replaces a
+     * lost one. */
     if (!sync || store->promise == NULL)
         return OK;
     return promise_write_synced_batch(store->promise, atomic_load(&store->engine->synced_batch), why);
@@ -170,8 +187,8 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
     assert(batch->store == store && !store->read_only);
     bool has_log = batch->log.count > 0, has_rows = store_batch_has_rows(batch);
 
-    /* If the batch also changes the Raft log, its rows must be durable first. Otherwise a crash could leave a log
-     * without entries whose rows are lost. */
+    /* If the batch also changes the Raft log, its rows must be durable first. Otherwise a crash could lose the rows,
+     * while the entries from which they could be rebuilt are already removed from the log. */
     bool is_synced = sync || has_log;
     enum err err = OK;
     if (has_rows || sync)
@@ -188,7 +205,7 @@ enum err store_write_log(struct store *store, struct store_batch *batch, struct 
 {
     assert(batch->store == store && !store->read_only && !store_batch_has_rows(batch));
 
-    enum err err = raftlog_write(store->log, &batch->log, true, why);
+    enum err err = raftlog_write(store->log, &batch->log, /* sync */ true, why);
     if (err == OK) {
         atomic_fetch_add(&store->writes, 1);
         atomic_fetch_add(&store->synced_writes, 1);
@@ -235,13 +252,13 @@ void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel 
 }
 
 /* Removes the channel's rows with seqs in [start, end] with one range tombstone. */
-static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot, struct channel channel,
-                        uint64_t start, uint64_t end)
+static void remove_seqs_as_range(struct store_batch *batch, enum store_family family, uint32_t slot,
+                                 struct channel channel, uint64_t start, uint64_t end)
 {
     struct store_key key, after;
     key_channel_seq(&key, slot, channel, start);
     key_channel_seq(&after, slot, channel, end);
-    key_step(&after);
+    key_just_after(&after);
     store_batch_remove_range(batch, family, &key, &after);
 }
 
@@ -252,7 +269,7 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
 
     /* A range tombstone slows down reads, so only many messages get one. */
     if (end - start >= POINT_DELETES_MAX - 1) {
-        remove_seqs(batch, STORE_MESSAGES, slot, channel, start, end);
+        remove_seqs_as_range(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
     }
 
@@ -292,7 +309,7 @@ void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct chann
 {
     /* A range tombstone slows down reads, so only many rows get one. */
     if (count >= POINT_DELETES_MAX) {
-        remove_seqs(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
+        remove_seqs_as_range(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
         return;
     }
 
@@ -348,7 +365,7 @@ void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct 
 void store_remove_user_channels(struct store_batch *batch, uint32_t slot)
 {
     struct store_key start, end;
-    key_user(&start, slot, BYTES_NONE);
+    key_user(&start, slot, BYTES_NONE); /* the prefix of all users */
     end = start;
     key_end_of_prefix(&end);
     store_batch_remove_range(batch, STORE_USERS, &start, &end);
@@ -361,11 +378,11 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     key_slot(&end, slot);
     key_end_of_prefix(&end);
 
-    /* The keys of these families begin with the slot. */
+    /* STORE_MESSAGES and all later families have keys that begin with the slot. */
     for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
         store_batch_remove_range(batch, family, &start, &end);
 
-    /* An empty value removes the row. */
+    /* Remove the slot values that all replicas share. Putting an empty value removes the row. */
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
         store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
 }

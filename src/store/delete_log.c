@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Delete records, and the two indexes that are written and removed with them.
+/* Delete records, and the two indexes that are written and removed with them. A *delete record* says which messages
+ * one delete has removed from a channel, when and why. It is identified by its *log index*, the number of the
+ * delete's entry in the Raft log of the channel's slot (shard). A *seq* is the number of a message in its channel.
  *
  * The first index lists the records of a channel. The second maps a seq to the records that delete it. The ranges of
- * different records can overlap in any way, so the second index divides each range into blocks: a block of level n
- * has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most one
- * seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
+ * different records can overlap in any way, so the second index divides each range into *blocks*: a block of *level*
+ * n has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most
+ * one seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
  *
- * A note (record_is_note) deletes no seq, and has no blocks. It has one row in that index under a hash of the request,
- * so that a repetition of the request finds it. */
+ * A *note* (record_is_note) is the record of a request whose messages were already gone. It deletes no seq, and has
+ * no blocks. It has one row in the second index under a hash of the request, so that a repetition of the request
+ * finds it. A request's *demand* is what it has asked to delete, whether or not those messages still existed. */
 #include "store/internal.h"
 
 /* LEVEL_MAX is the level of the largest blocks. LEVEL_REQUEST takes the place of the level in the row of a note. */
@@ -35,6 +38,7 @@ static uint64_t request_hash(const struct row_delete_record *row)
     return hash;
 }
 
+/* Compares the fields that request_hash covers. */
 static bool is_same_request(const struct row_delete_record *a, const struct row_delete_record *b)
 {
     const struct delete_origin *x = &a->origin, *y = &b->origin;
@@ -53,11 +57,12 @@ static int largest_level(uint64_t start, uint64_t count)
     return MIN(aligned_level, fitting_level);
 }
 
-/* Divides the record's ranges into blocks, and returns their number. Unless `visit` is NULL, calls it with the key
- * of each block. */
+/* Returns how many rows the record has in the index by seq: one for each block of its ranges, or one if it is a
+ * note. Unless `visit` is NULL, calls it with the key of each row, to add the row to the batch or to remove it. */
 static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
+    /* The keys contain the channel's name. The record of a forgotten channel has lost that name. */
     bool is_forgotten = row->channel.id.len == 0;
     if (is_forgotten)
         return 0;
@@ -71,6 +76,7 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
         return 1;
     }
 
+    /* The index answers which record has deleted a seq, so it leaves out records that have deleted none. */
     if (row->deleted_count == 0)
         return 0;
 
@@ -93,11 +99,11 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
 
 uint64_t store_count_delete_blocks(const struct row_delete_record *row)
 {
-    return visit_blocks(NULL, 0, row, NULL);
+    return visit_blocks(/* batch */ NULL, /* slot */ 0, row, /* visit */ NULL);
 }
 
 /* Adds an index row. Its key says everything, so its value has only the version and the checksum. */
-static void put_empty(struct store_batch *batch, enum store_family family, const struct store_key *key)
+static void put_index_row(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {
     record_opaque_encode(&batch->value, family, key_bytes(key), BYTES_NONE);
     store_batch_put(batch, family, key);
@@ -111,8 +117,8 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot, const str
     store_batch_put(batch, STORE_DELETE_LOG, &key);
 
     key_delete_index(&key, slot, row->channel, row->log_index);
-    put_empty(batch, STORE_DELETE_LOG, &key);
-    visit_blocks(batch, slot, row, put_empty);
+    put_index_row(batch, STORE_DELETE_LOG, &key);
+    visit_blocks(batch, slot, row, put_index_row);
 }
 
 void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
@@ -126,13 +132,14 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const 
     visit_blocks(batch, slot, row, store_batch_remove);
 }
 
-/* Sets *log_index to the log index in the first key of [lower, upper). Leaves it unchanged if there is no such key. */
-static enum err read_first(struct store *store, const struct store_snapshot *snapshot, const struct store_key *lower,
-                           const struct store_key *upper, uint64_t *log_index)
+/* Sets *log_index to the log index with which the first index key in [lower, upper) ends. Leaves it unchanged if
+ * there is no such key. */
+static enum err read_first_log_index(struct store *store, const struct store_snapshot *snapshot,
+                                     const struct store_key *lower, const struct store_key *upper, uint64_t *log_index)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
-                                             key_bytes(lower), key_bytes(upper), false);
+                                             key_bytes(lower), key_bytes(upper), /* is_scan */ false);
 
     ops->iter_first(iter);
     enum err err = OK;
@@ -150,17 +157,19 @@ static enum err read_first(struct store *store, const struct store_snapshot *sna
 enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                 const struct row_delete_record *request, uint64_t from_index, bool *ret)
 {
+    /* Find the first note from from_index on that has the hash of this request. log_index stays 0 if there is none. */
     struct store_key lower, upper;
     uint64_t log_index = 0, hash = request_hash(request);
     key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, from_index);
     key_delete_block(&upper, slot, request->channel, LEVEL_REQUEST, hash, UINT64_MAX);
 
-    enum err err = read_first(store, snapshot, &lower, &upper, &log_index);
+    enum err err = read_first_log_index(store, snapshot, &lower, &upper, &log_index);
     *ret = false;
     if (err != OK || log_index == 0)
         return err;
 
-    /* A client chooses all that is hashed, so an equal hash is no proof. */
+    /* A client chooses all that is hashed, and could cause a collision. So read the note, and compare the requests.
+     * The note must exist, because it is written and removed together with its index row. */
     struct store_value value;
     struct row_delete_record found;
     store_value_init(&value);
@@ -170,10 +179,11 @@ enum err store_has_same_request(struct store *store, const struct store_snapshot
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-/* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier record
- * contains any of them, and the search can stop. */
-static enum err read_is_first(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                              uint64_t log_index, bool *ret)
+/* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier
+ * record contains any of them, and store_find_delete_of can stop. log_index comes from an index, so a missing record
+ * is ERR_CORRUPT. */
+static enum err read_is_first_delete(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                     uint64_t log_index, bool *ret)
 {
     struct store_value value;
     struct row_delete_record row;
@@ -187,6 +197,7 @@ static enum err read_is_first(struct store *store, const struct store_snapshot *
 enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, uint64_t seq, struct range deleted_range, uint64_t *ret_log_index)
 {
+    /* Look at the block around seq in each level, smallest first. `found` is the lowest log index so far. */
     uint64_t found = UINT64_MAX;
     bool is_first = false;
     enum err err = OK;
@@ -200,10 +211,10 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
         key_delete_block(&upper, slot, channel, level, block.start, found);
-        uint64_t found_before = found;
-        err = read_first(store, snapshot, &lower, &upper, &found);
-        if (err == OK && found != found_before)
-            err = read_is_first(store, snapshot, slot, found, &is_first);
+        uint64_t previous_found = found;
+        err = read_first_log_index(store, snapshot, &lower, &upper, &found);
+        if (err == OK && found != previous_found)
+            err = read_is_first_delete(store, snapshot, slot, found, &is_first);
     }
 
     *ret_log_index = found;

@@ -2,7 +2,10 @@
 /* The interface between the store and its storage engine, which provides a sorted key-value database, the files of
  * the Raft log, and the promise file. lethed uses RocksDB (rocks.c). Tests pass an in-memory engine to
  * store_open_on.
- * Thread: any; a batch and an iterator belong to one thread at a time. */
+ * Thread: any; a batch and an iterator belong to one thread at a time.
+ *
+ * Terms: A *row* is a key with its value. A *table* is one of the engine's data files. The *promise file* records
+ * what the node has acknowledged (promise.c). */
 #ifndef STORE_ENGINE_H
 #define STORE_ENGINE_H
 
@@ -112,7 +115,7 @@ MUST_USE enum err store_open_on(struct engine *engine, const struct store_option
                                 struct why *why);
 
 /* Returns 0 if this thread may wait for the disk. Otherwise returns a number that identifies the thread's latest
- * call of store_forbid_waiting. */
+ * call of store_forbid_waiting, so that an engine can tell when a new period without waiting has begun. */
 uint64_t engine_no_wait_section(void);
 enum err engine_would_wait(void); /* makes store_would_have_waited true, and returns ERR_WOULD_WAIT */
 void engine_begin_read(void);     /* call before each get or iterator move; see store_count_reads */

@@ -1,17 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes pseudonyms, and reads the rows of forgotten names (forgotten.h). */
+/* Computes pseudonyms, and reads the rows of forgotten names (forgotten.h).
+ *
+ * Terms:
+ * - A channel is *forgotten* when it has been removed together with its name. Its slot (shard) keeps one row with
+ *   the channel's last seq (message number), under a *pseudonym*: a keyed hash of the name.
+ * - A *demand* is what a delete request asks for: the messages up to a seq, and perhaps only those before a time.
+ * - The *seal* records the demands that came after the channel was forgotten.
+ * - A restore that undoes deletes must leave sealed messages deleted. */
 #include "store/forgotten.h"
 
 #include "store/internal.h"
 
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space)
 {
-    /* The key takes the place of the sender. No dedup row has this id, because its client_msg_no would be empty. */
+    /* Reuse the SHA-256 hash of dedup rows, with the little-endian key in place of the sender. The result is the id
+     * of no dedup row, because those never have an empty client_msg_no. */
     uint8_t encoded[sizeof(key)];
     for (size_t i = 0; i < sizeof(key); i++)
         encoded[i] = (uint8_t)(key >> 8 * i);
     struct hash128 hash = row_dedup_id(channel, bytes_of(encoded, sizeof(encoded)), BYTES_NONE);
 
+    /* The pseudonym is a channel of type 0. Its id is the mark and the hex digits, without their terminating zero. */
     space->id[0] = PSEUDONYM_MARK;
     hash128_hex(hash, space->id + 1);
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};
@@ -23,7 +32,8 @@ struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_dema
     if (is_all_sealed || demand.last_seq == 0)
         return forgotten;
 
-    /* A demand without a time seals seqs. One with a time seals the messages from before that time. */
+    /* A demand without a time seals seqs. One with a time seals the messages from before that time, rounded up to an
+     * hour so that repeated requests seldom change the row. */
     if (demand.before_ms == 0)
         forgotten.sealed_seq = MAX(forgotten.sealed_seq, MIN(demand.last_seq, forgotten.last_seq));
     else
@@ -37,6 +47,8 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     struct store_key key;
     struct buf raw = BUF_INIT;
     struct row_deleted row = {0};
+
+    /* The row is stored as a deleted range that starts at seq 1. */
     key_channel_seq(&key, slot, pseudonym, 1);
 
     enum err err =
@@ -45,6 +57,8 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
 
+    /* The range ends at the last seq, and its two byte totals carry the seal (row_forgotten). Without a row, all are
+     * 0. */
     *ret = (struct forgotten){row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }

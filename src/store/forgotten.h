@@ -3,7 +3,11 @@
  * name uses no seq again. The row is the deleted range from 1 to that seq. So digests, installs and backups cover it
  * like any other deleted range. Its key has a *pseudonym* in place of the name: 128 bits of a keyed SHA-256 hash. No
  * two names share a row. The pseudonym does not reveal the name, but whoever has the key can confirm a guess.
- * Thread: as store.h. */
+ * Thread: as store.h.
+ *
+ * Terms: A channel is *forgotten* when it has been removed together with its name. A *seq* is the number of a
+ * message in its channel. A *deleted range* is a row that says that the seqs from A to B of a channel are deleted. A
+ * *demand* is what a delete request asks for, and an *undo* is a restore that takes back deletes. */
 #ifndef STORE_FORGOTTEN_H
 #define STORE_FORGOTTEN_H
 
@@ -50,7 +54,7 @@ static inline struct row_deleted row_forgotten(struct forgotten forgotten)
                                 .at_end.bytes = forgotten.sealed_ms};
 }
 
-/* Reads the row of a forgotten name with one lookup.
+/* Reads the row of a forgotten name with one lookup. Sets *ret to zeros if there is none.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_get_forgotten(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                       struct channel pseudonym, struct forgotten *ret);

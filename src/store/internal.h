@@ -65,6 +65,7 @@ struct store_batch {
     uint32_t applied_count, applied_capacity;
 };
 
+/* A store_snapshot is the engine's snapshot under a public type name, so this is only a cast. */
 static inline const struct engine_snapshot *store_engine_snapshot(const struct store_snapshot *snapshot)
 {
     return (const struct engine_snapshot *)(const void *)snapshot;
@@ -100,10 +101,12 @@ MUST_USE enum err promise_open(struct engine *engine, const struct store_identit
  * matters after a power cut, which can lose the unsynced end of the file. All zero: nothing is known. */
 struct promise_cover {
     uint64_t boot_id; /* the machine's boot id; while it is unchanged, no write to the file was lost */
-    /* a position in the Raft log's files: the promises for the writes up to it are synced; UINT64_MAX: all are */
+    /* a position in the Raft log's files: the promises for the writes up to it are synced; or COVER_WHOLE_LOG */
     uint64_t place;
     bool was_behind; /* when the store was opened, a slot's log already lacked entries that the promise file records */
 };
+/* The value of promise_cover.place after a clean stop: the promises for the whole Raft log are synced. */
+#define COVER_WHOLE_LOG UINT64_MAX
 struct promise_cover promise_get_cover(const struct promise *promise);
 /* Writes the cover to the file, without a sync. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
@@ -122,6 +125,7 @@ void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, 
 
 /* Replaces the bounds of a range by copies of these keys, which also begin with their family. */
 void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end);
+/* Exchanges the ranges of two purges. Their other members stay. */
 void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other);
 void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 

@@ -2,7 +2,25 @@
 /* Iterators. All of them have a lower and an upper bound, so they never scan deleted rows
  * outside their range. Decoded rows refer to the memory of the engine; nothing is copied or
  * allocated per row. A row with a wrong checksum ends the iteration like an error of the engine.
- * store_iter_done returns the error. */
+ * store_iter_done returns the error.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *log index* is the number of an entry in a slot's Raft log.
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - The *engine* is the key-value database under the store (engine.h).
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
+ *   expire together.
+ * - A *delete job* deletes the messages that match a selection, in many channels.
+ * - A *user row* says that a user has written in a channel.
+ *
+ * Adjacent deleted ranges are merged into one row. RocksDB keeps the removed rows for a while, and is slow to step
+ * over them, so the iterators jump over long deleted ranges. The *known range* is one that the caller has announced
+ * for this purpose (store_iter_expect_deleted_range). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,18 +49,18 @@ struct store_iter {
     struct store *store; /* borrowed */
     enum kind kind;
     bool descending, is_started, has_ended;
-    bool seeks; /* the next move is a seek to `at` */
+    bool has_pending_seek; /* the next move is a seek to `at` */
     enum err err;
-    struct engine_iter *rows; /* owned */
-    uint64_t to;              /* KIND_ENTRIES: the last log index to return */
+    struct engine_iter *engine_iter; /* owned */
+    uint64_t to;                     /* KIND_ENTRIES: the last log index to return */
     /* at: the seq or log index at which to continue. from: the lowest seq that the caller asked for. */
     uint64_t at, from;
     const struct store_snapshot *snapshot; /* KIND_DELETE_INDEX: for reading the records */
     struct store_snapshot *own_snapshot;   /* owned; may be NULL */
-    struct range known;                    /* the deleted range from store_iter_expect_deleted_range; start 0: none */
-    uint64_t after_known;                  /* start of the deleted range after `known`; 0: not read yet */
+    struct range known_range;              /* the deleted range from store_iter_expect_deleted_range; start 0: none */
+    uint64_t start_after_known;            /* start of the deleted range after known_range; 0: not read yet */
     bool skips_damaged, has_skipped;       /* store_iter_skip_damaged */
-    bool all_types;                        /* KIND_CHANNELS: search for the prefix in every channel type */
+    bool filters_by_prefix;                /* KIND_CHANNELS: search for the prefix in every channel type */
 
     /* The current row. */
     uint32_t slot;
@@ -82,18 +100,20 @@ static struct store_iter *iter_new(struct store *store, enum kind kind)
     return iter;
 }
 
-/* Opens the engine's iterator. lower and upper must be set. */
-static struct store_iter *open_rows(struct store_iter *iter, const struct store_snapshot *snapshot,
-                                    enum store_family family)
+/* Opens the engine's iterator over [iter->lower, iter->upper), which must be set, and returns `iter`. */
+static struct store_iter *open_engine_iter(struct store_iter *iter, const struct store_snapshot *snapshot,
+                                           enum store_family family)
 {
     struct engine *engine = iter->store->engine;
+
+    /* These kinds read a whole slot once, so they should not displace other rows from the cache. */
     bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED || iter->kind == KIND_DEDUP;
     /* An empty range needs no iterator. */
     if (iter->has_ended || bytes_compare(key_bytes(&iter->lower), key_bytes(&iter->upper)) >= 0)
         iter->has_ended = true;
     else
-        iter->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), family, key_bytes(&iter->lower),
-                                           key_bytes(&iter->upper), is_scan);
+        iter->engine_iter = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), family,
+                                                  key_bytes(&iter->lower), key_bytes(&iter->upper), is_scan);
     return iter;
 }
 
@@ -117,8 +137,8 @@ struct store_iter *store_iter_configs(struct store *store, uint32_t slot)
     iter->slot = slot;
     key_config(&iter->lower, slot, 0);
     key_config(&iter->upper, slot, UINT64_MAX);
-    key_step(&iter->upper);
-    return open_rows(iter, NULL, STORE_SLOTS);
+    key_just_after(&iter->upper);
+    return open_engine_iter(iter, /* snapshot */ NULL, STORE_SLOTS);
 }
 
 struct store_iter *store_iter_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -129,8 +149,8 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
     iter->from = from;
     key_channel_seq(&iter->lower, slot, channel, from);
     key_channel_seq(&iter->upper, slot, channel, to);
-    key_step(&iter->upper);
-    return open_rows(iter, snapshot, STORE_MESSAGES);
+    key_just_after(&iter->upper);
+    return open_engine_iter(iter, snapshot, STORE_MESSAGES);
 }
 
 /* Sets the bounds to all keys of the slot, or of all slots. */
@@ -138,7 +158,7 @@ static void bound_slot(struct store_iter *iter, uint32_t slot)
 {
     if (slot == STORE_ALL_SLOTS) {
         key_slot(&iter->lower, 0);
-        key_slot(&iter->upper, UINT16_MAX);
+        key_slot(&iter->upper, UINT16_MAX); /* above every slot number */
         return;
     }
     key_slot(&iter->lower, slot);
@@ -150,7 +170,7 @@ struct store_iter *store_iter_slot_messages(struct store *store, const struct st
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_MESSAGES);
     bound_slot(iter, slot);
-    return open_rows(iter, snapshot, STORE_MESSAGES);
+    return open_engine_iter(iter, snapshot, STORE_MESSAGES);
 }
 
 struct store_iter *store_iter_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -162,30 +182,32 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
         return iter;
     }
 
-    /* Without a type, the ids with the prefix are not adjacent. So the bounds are the whole slot, and fits_prefix
-     * jumps. */
+    /* Keys sort by type first. So in a search of all types, the ids with the prefix are not adjacent: the bounds are
+     * the whole slot, and match_prefix_or_seek skips the other ids. */
     if (type < 0) {
         bound_slot(iter, slot);
-        iter->all_types = prefix.len > 0;
+        iter->filters_by_prefix = prefix.len > 0;
     } else {
         key_channel_prefix(&iter->lower, slot, (uint32_t)type, prefix);
         key_channel_prefix(&iter->upper, slot, (uint32_t)type, prefix);
         key_end_of_prefix(&iter->upper);
     }
 
+    /* Keep a copy of the prefix, so that the caller's memory need not outlive this call. */
     if (prefix.len > 0)
         memcpy(iter->prefix_data, prefix.data, prefix.len);
     iter->prefix = bytes_of(iter->prefix_data, prefix.len);
 
+    /* Start after the channel `after`, unless that lies before the lower bound. */
     if (after.id.len > 0) {
         struct store_key next;
         key_channel(&next, slot, after);
-        key_step(&next);
+        key_just_after(&next);
         if (bytes_compare(key_bytes(&next), key_bytes(&iter->lower)) > 0)
             iter->lower = next;
     }
 
-    return open_rows(iter, snapshot, STORE_CHANNELS);
+    return open_engine_iter(iter, snapshot, STORE_CHANNELS);
 }
 
 struct store_iter *store_iter_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -199,18 +221,19 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
      * the channel. */
     key_channel_seq(&iter->lower, slot, channel, 0);
     key_channel_seq(&iter->upper, slot, channel, to);
-    key_step(&iter->upper);
+    key_just_after(&iter->upper);
 
-    iter->seeks = true;
+    /* The first store_iter_next seeks to the end of [from, to] at which the iteration begins. */
+    iter->has_pending_seek = true;
     iter->at = descending ? to : from;
-    return open_rows(iter, snapshot, STORE_DELETED);
+    return open_engine_iter(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_slot_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_DELETED);
     bound_slot(iter, slot);
-    return open_rows(iter, snapshot, STORE_DELETED);
+    return open_engine_iter(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -233,8 +256,8 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
         iter->snapshot = snapshot;
     }
 
-    key_step(&iter->upper);
-    return open_rows(iter, snapshot, STORE_DELETE_LOG);
+    key_just_after(&iter->upper);
+    return open_engine_iter(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -242,10 +265,12 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     struct store_iter *iter = iter_new(store, KIND_DELETE_INDEX);
     iter->slot = slot;
     iter->snapshot = snapshot;
-    key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
-    key_step(&iter->lower);
+
+    /* In the order of keys, the index by channel lies between the last record and the index by seq (the blocks). */
+    key_delete_record(&iter->lower, slot, UINT64_MAX);
+    key_just_after(&iter->lower);
     key_delete_blocks(&iter->upper, slot);
-    return open_rows(iter, snapshot, STORE_DELETE_LOG);
+    return open_engine_iter(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -254,7 +279,7 @@ struct store_iter *store_iter_delete_blocks(struct store *store, const struct st
     key_delete_blocks(&iter->lower, slot);
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
-    return open_rows(iter, snapshot, STORE_DELETE_LOG);
+    return open_engine_iter(iter, snapshot, STORE_DELETE_LOG);
 }
 
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -263,16 +288,16 @@ struct store_iter *store_iter_edits(struct store *store, const struct store_snap
     struct store_iter *iter = iter_new(store, KIND_EDITS);
     key_edit(&iter->lower, slot, channel, from);
     key_edit(&iter->upper, slot, channel, to);
-    key_step(&iter->upper);
-    return open_rows(iter, snapshot, STORE_INDEXES);
+    key_just_after(&iter->upper);
+    return open_engine_iter(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_EDITS);
     key_edits(&iter->lower, slot);
-    key_ttls(&iter->upper, slot, NULL);
-    return open_rows(iter, snapshot, STORE_INDEXES);
+    key_ttls(&iter->upper, slot, NULL); /* the index of ttls directly follows that of edits */
+    return open_engine_iter(iter, snapshot, STORE_INDEXES);
 }
 
 struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -280,7 +305,7 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
     struct store_iter *iter = iter_new(store, KIND_DEDUP);
     iter->slot = slot;
     bound_slot(iter, slot);
-    return open_rows(iter, snapshot, STORE_DEDUP);
+    return open_engine_iter(iter, snapshot, STORE_DEDUP);
 }
 
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -294,9 +319,9 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
 
     if (after.id.len > 0) {
         key_user_channel(&iter->lower, slot, from_uid, after);
-        key_step(&iter->lower);
+        key_just_after(&iter->lower);
     }
-    return open_rows(iter, snapshot, STORE_USERS);
+    return open_engine_iter(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -304,15 +329,15 @@ struct store_iter *store_iter_users_after(struct store *store, const struct stor
 {
     struct store_iter *iter = iter_new(store, KIND_USER_CHANNELS);
 
-    key_user(&iter->lower, slot, BYTES_NONE);
+    key_user(&iter->lower, slot, BYTES_NONE); /* the prefix of all users */
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
 
     if (from_uid.len > 0) {
         key_user_channel(&iter->lower, slot, from_uid, channel);
-        key_step(&iter->lower);
+        key_just_after(&iter->lower);
     }
-    return open_rows(iter, snapshot, STORE_USERS);
+    return open_engine_iter(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_delete_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
@@ -320,8 +345,8 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
     struct store_iter *iter = iter_new(store, KIND_DELETE_JOBS);
     key_delete_job(&iter->lower, slot, 0);
     key_delete_job(&iter->upper, slot, UINT64_MAX);
-    key_step(&iter->upper);
-    return open_rows(iter, snapshot, STORE_USERS);
+    key_just_after(&iter->upper);
+    return open_engine_iter(iter, snapshot, STORE_USERS);
 }
 
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
@@ -331,13 +356,13 @@ struct store_iter *store_iter_delete_jobs_before(struct store *store, const stru
     iter->descending = true;
     key_delete_job(&iter->lower, slot, 0);
     key_delete_job(&iter->upper, slot, log_index);
-    return open_rows(iter, snapshot, STORE_USERS);
+    return open_engine_iter(iter, snapshot, STORE_USERS);
 }
 
 /* ---- moving ------------------------------------------------------------------------------------ */
-/* Builds the key of `seq` in the iterator's channel. The channel is parsed from the upper bound, which is such a key
- * followed by one byte. */
-static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key *ret)
+/* Builds the key of `seq` in the channel that the iterator reads. The slot and the channel are parsed from the upper
+ * bound, which is the key of another seq, followed by the one byte that key_just_after has added. */
+static void key_of_seq(const struct store_iter *iter, uint64_t seq, struct store_key *ret)
 {
     struct channel channel;
     uint32_t slot;
@@ -351,43 +376,43 @@ static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key
 static void seek_to(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
-    key_at(iter, seq, &key);
-    iter->store->engine->ops->iter_seek(iter->rows, key_bytes(&key));
+    key_of_seq(iter, seq, &key);
+    iter->store->engine->ops->iter_seek(iter->engine_iter, key_bytes(&key));
 }
 
 void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range)
 {
     assert(iter->kind == KIND_DELETED && !iter->is_started);
-    /* A short range has replaced too few rows for the jump to pay off. */
+    /* Few ranges can have been merged into a short one, so a jump over their removed rows would not pay off. */
     if (deleted_range.end - deleted_range.start >= POINT_DELETES_MAX)
-        iter->known = deleted_range;
+        iter->known_range = deleted_range;
 }
 
-/* Returns the start of the deleted range that follows iter->known, or UINT64_MAX if there is none. Moves the engine's
- * iterator. */
-static uint64_t find_after_known(struct store_iter *iter)
+/* Returns the start of the deleted range that follows the known range, or UINT64_MAX if there is none. Moves the
+ * engine's iterator. */
+static uint64_t find_start_after_known(struct store_iter *iter)
 {
-    seek_to(iter, iter->known.end);
-    if (!iter->rows->valid)
+    seek_to(iter, iter->known_range.end);
+    if (!iter->engine_iter->valid)
         return UINT64_MAX;
 
     uint64_t start;
-    bool parsed = key_channel_seq_parse(iter->rows->key, &iter->slot, &(struct channel){0}, &start);
+    bool parsed = key_channel_seq_parse(iter->engine_iter->key, &iter->slot, &(struct channel){0}, &start);
     return parsed ? start : UINT64_MAX;
 }
 
-/* Returns whether iter->known is the last deleted range that starts at or before seq. May move the engine's
- * iterator. */
+/* Returns whether the known range is the last deleted range that starts at or before seq. Returns false if there is
+ * no known range. May move the engine's iterator. */
 static bool is_known_last(struct store_iter *iter, uint64_t seq)
 {
-    if (iter->known.start == 0 || seq < iter->known.start)
+    if (iter->known_range.start == 0 || seq < iter->known_range.start)
         return false;
-    if (seq <= iter->known.end)
+    if (seq <= iter->known_range.end)
         return true;
 
-    if (iter->after_known == 0)
-        iter->after_known = find_after_known(iter);
-    return seq < iter->after_known;
+    if (iter->start_after_known == 0)
+        iter->start_after_known = find_start_after_known(iter);
+    return seq < iter->start_after_known;
 }
 
 /* Moves to the last row with a seq of at most `seq`. If that is the known deleted range, it goes there directly, and
@@ -396,21 +421,21 @@ static void seek_before(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
     if (is_known_last(iter, seq)) {
-        seek_to(iter, iter->known.start);
+        seek_to(iter, iter->known_range.start);
         return;
     }
 
-    key_at(iter, seq, &key);
-    iter->store->engine->ops->iter_seek_before(iter->rows, key_bytes(&key));
+    key_of_seq(iter, seq, &key);
+    iter->store->engine->ops->iter_seek_before(iter->engine_iter, key_bytes(&key));
 }
 
 /* Moves to the deleted range that contains iter->at, or else to the next range. For ascending iteration. */
 static void seek_deleted_range(struct store_iter *iter)
 {
     seek_before(iter, iter->at);
-    if (iter->rows->valid) {
+    if (iter->engine_iter->valid) {
         struct row_deleted row;
-        iter->err = record_deleted_decode(iter->rows->key, iter->rows->value, &row);
+        iter->err = record_deleted_decode(iter->engine_iter->key, iter->engine_iter->value, &row);
         if (iter->err != OK || row.end >= iter->at)
             return;
     }
@@ -427,7 +452,7 @@ static bool is_long_deleted_range(const struct store_iter *iter)
 }
 
 /* Makes the seek to iter->at that store_iter_seek or store_iter_deleted has asked for. */
-static void seek_pending(struct store_iter *iter)
+static void make_pending_seek(struct store_iter *iter)
 {
     if (iter->descending)
         seek_before(iter, iter->at);
@@ -439,41 +464,42 @@ static void seek_pending(struct store_iter *iter)
 
 /* Moves from the current row to the next one in the iterator's direction. Where a step would pass over the removed rows
  * inside a long deleted range, it seeks instead. */
-static void step(struct store_iter *iter)
+static void step_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
     if (iter->descending) {
-        bool is_known_next = iter->after_known != 0 && iter->seq == iter->after_known;
+        /* Going backwards, the known range comes next if the current row is the range that follows it. */
+        bool is_known_next = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
         if (is_known_next)
-            seek_to(iter, iter->known.start);
+            seek_to(iter, iter->known_range.start);
         else
-            ops->iter_prev(iter->rows);
+            ops->iter_prev(iter->engine_iter);
     } else if (is_long_deleted_range(iter)) {
         seek_to(iter, iter->row.deleted.end);
     } else {
-        ops->iter_next(iter->rows);
+        ops->iter_next(iter->engine_iter);
     }
 }
 
 /* Moves the engine's iterator to the row that store_iter_next is to return. */
-static void move(struct store_iter *iter)
+static void move_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
-    if (iter->seeks)
-        seek_pending(iter);
+    if (iter->has_pending_seek)
+        make_pending_seek(iter);
     else if (!iter->is_started && iter->descending)
-        ops->iter_last(iter->rows);
+        ops->iter_last(iter->engine_iter);
     else if (!iter->is_started)
-        ops->iter_first(iter->rows);
-    else if (iter->rows->valid)
-        step(iter);
+        ops->iter_first(iter->engine_iter);
+    else if (iter->engine_iter->valid)
+        step_to_next_row(iter);
 
     iter->is_started = true;
-    iter->seeks = false;
+    iter->has_pending_seek = false;
 }
 
 /* Decodes a row of the index by channel, and reads the delete record that it points to into the iterator. */
-static enum err decode_index(struct store_iter *iter, struct bytes key, struct bytes value)
+static enum err read_record_of_index_row(struct store_iter *iter, struct bytes key, struct bytes value)
 {
     struct bytes nothing;
     struct store_key record;
@@ -499,9 +525,9 @@ static enum err decode_index(struct store_iter *iter, struct bytes key, struct b
 }
 
 /* Decodes the engine's current row into the members of the iterator. */
-static enum err decode(struct store_iter *iter)
+static enum err decode_current_row(struct store_iter *iter)
 {
-    struct bytes key = iter->rows->key, value = iter->rows->value;
+    struct bytes key = iter->engine_iter->key, value = iter->engine_iter->value;
     bool parsed = true;
     enum err err = OK;
 
@@ -532,7 +558,7 @@ static enum err decode(struct store_iter *iter)
         iter->channel = iter->row.delete_record.channel;
         break;
     case KIND_DELETE_INDEX:
-        err = decode_index(iter, key, value);
+        err = read_record_of_index_row(iter, key, value);
         break;
     case KIND_DELETE_BLOCKS:
         err = record_opaque_decode(STORE_DELETE_LOG, key, value, &iter->opaque);
@@ -559,17 +585,18 @@ static enum err decode(struct store_iter *iter)
     return err == OK && !parsed ? ERR_CORRUPT : err;
 }
 
-/* Returns whether the current channel id has the requested prefix. If not, seeks to the next key that could have it.
- * Only a search in all channel types needs this check. */
-static bool fits_prefix(struct store_iter *iter)
+/* Returns whether the id of the current channel has the requested prefix. If not, seeks to the next key that could
+ * have it, or ends the iteration. Only a search in all channel types needs this check: otherwise the bounds ensure
+ * it. */
+static bool match_prefix_or_seek(struct store_iter *iter)
 {
-    if (!iter->all_types)
+    if (!iter->filters_by_prefix)
         return true;
 
     uint32_t slot;
     struct channel channel;
-    if (!key_channel_parse(iter->rows->key, &slot, &channel))
-        return true; /* decode reports the malformed key */
+    if (!key_channel_parse(iter->engine_iter->key, &slot, &channel))
+        return true; /* decode_current_row reports the malformed key */
     if (bytes_has_prefix(channel.id, iter->prefix))
         return true;
 
@@ -584,11 +611,12 @@ static bool fits_prefix(struct store_iter *iter)
 
     struct store_key key;
     key_channel_prefix(&key, slot, type, iter->prefix);
-    iter->store->engine->ops->iter_seek(iter->rows, key_bytes(&key));
+    iter->store->engine->ops->iter_seek(iter->engine_iter, key_bytes(&key));
     return false;
 }
 
-/* Reads the next entry of the Raft log. Returns false at the end, or after an error, which it stores in iter->err. */
+/* Reads the next entry of the Raft log, for store_iter_next. Returns false at the end, or after an error, which it
+ * stores in iter->err. */
 static bool next_entry(struct store_iter *iter)
 {
     if (iter->at > iter->to)
@@ -606,23 +634,23 @@ static bool next_entry(struct store_iter *iter)
 /* Moves to the next row, and decodes it. Returns false at the end, or after an error, which it stores in iter->err. */
 static bool next_row(struct store_iter *iter)
 {
-    move(iter);
+    move_to_next_row(iter);
     if (iter->has_ended)
         return false;
 
-    /* fits_prefix moves the iterator on when it returns false. */
-    while (iter->err == OK && iter->rows->valid && !fits_prefix(iter))
+    /* match_prefix_or_seek moves the iterator on when it returns false. */
+    while (iter->err == OK && iter->engine_iter->valid && !match_prefix_or_seek(iter))
         if (iter->has_ended)
             return false;
-    if (iter->err != OK || !iter->rows->valid)
+    if (iter->err != OK || !iter->engine_iter->valid)
         return false;
 
-    iter->err = decode(iter);
+    iter->err = decode_current_row(iter);
     if (iter->err != OK)
         return false;
 
-    /* The lower bound of deleted ranges is the beginning of the channel. So a descending iteration must stop at
-     * `from` by itself. */
+    /* An iterator of deleted ranges has the beginning of the channel as its lower bound, not `from`. So a descending
+     * one must stop at `from` by itself, and return the current range only if that reaches `from`. */
     if (iter->kind != KIND_DELETED || !iter->descending)
         return true;
     iter->has_ended = iter->row.deleted.start <= iter->from; /* a further step could leave the channel */
@@ -654,7 +682,7 @@ bool store_iter_next(struct store_iter *iter)
 void store_iter_seek(struct store_iter *iter, uint64_t seq)
 {
     assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_DELETED);
-    iter->seeks = true;
+    iter->has_pending_seek = true;
     iter->at = seq;
 }
 
@@ -741,8 +769,8 @@ enum err store_iter_done(struct store_iter *iter)
     /* The engine reports a failed read only when its iterator is closed. Until then, it looks like the end of the
      * rows. */
     enum err err = iter->err;
-    if (iter->rows != NULL) {
-        enum err status = iter->store->engine->ops->iter_close(iter->rows);
+    if (iter->engine_iter != NULL) {
+        enum err status = iter->store->engine->ops->iter_close(iter->engine_iter);
         if (err == OK)
             err = status;
     }

@@ -1,11 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the rows of delete jobs together with their index entries, and reads the indexes (jobs.h). */
+/* Writes the rows of delete jobs together with their index entries, and reads the indexes (jobs.h).
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *delete job* deletes the messages that match a selection, in many channels. Its row is identified by the *log
+ *   index* of the Raft entry that began it, and changed_index is the log index of its last change.
+ * - An *entry* is here a row of one of the indexes (enum job_index).
+ * - A job *blocks* a user if that user's new messages are refused.
+ * - A *purge* removes the bytes of deleted rows from the files. It is given ranges of keys, and a *purge marker* is
+ *   a row that asks for one. */
 #include "store/jobs.h"
 
 #include "store/internal.h"
 
-/* Returns whether the index lists this job. */
-static bool has_entry(const struct row_delete_job *row, enum job_index index)
+static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
 {
     switch (index) {
     case JOB_INDEX_BLOCKING:
@@ -27,9 +35,10 @@ static bool has_entry(const struct row_delete_job *row, enum job_index index)
 /* Builds the key of a job's entry in an index. Returns false if the index does not list the job, or row is NULL. */
 static bool entry_key(uint32_t slot, const struct row_delete_job *row, enum job_index index, struct store_key *ret)
 {
-    if (row == NULL || !has_entry(row, index))
+    if (row == NULL || !is_listed_in(row, index))
         return false;
 
+    /* Some indexes are ordered by a name or a number. The others are ordered only by the log index. */
     struct bytes name = index == JOB_INDEX_BLOCKING ? row->selection.from_uid : BYTES_NONE;
     uint64_t number = 0;
     if (index == JOB_INDEX_ID)
@@ -60,14 +69,14 @@ static void replace_entries(struct store_batch *batch, uint32_t slot, const stru
 {
     for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
         struct store_key old_key, key;
-        bool had = entry_key(slot, old, index, &old_key), has = entry_key(slot, row, index, &key);
+        bool had_entry = entry_key(slot, old, index, &old_key), has_entry = entry_key(slot, row, index, &key);
 
         /* The value of an entry never changes, so an entry that keeps its key is not written again. */
-        if (had && has && bytes_is_equal(key_bytes(&old_key), key_bytes(&key)))
+        if (had_entry && has_entry && bytes_is_equal(key_bytes(&old_key), key_bytes(&key)))
             continue;
-        if (had)
+        if (had_entry)
             store_batch_remove(batch, STORE_USERS, &old_key);
-        if (has)
+        if (has_entry)
             put_entry(batch, &key, row);
     }
 }
@@ -83,7 +92,8 @@ void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct
     store_batch_put(batch, STORE_USERS, &key);
     replace_entries(batch, slot, old, row);
 
-    /* The key in the index of blocks had the user's name. A purge must remove it from the files. */
+    /* The job has stopped blocking a user. Its removed entry in JOB_INDEX_BLOCKING had the user's name in its key,
+     * so ask for a purge. */
     if (old != NULL && old->blocks && !row->blocks)
         store_put_purge_marker(batch, slot, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){row->changed_index, row->changed_ms});
@@ -101,7 +111,7 @@ uint32_t store_count_job_entries(const struct row_delete_job *row)
 {
     uint32_t count = 0;
     for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++)
-        count += has_entry(row, index);
+        count += is_listed_in(row, index);
     return count;
 }
 
@@ -133,10 +143,10 @@ static void set_bounds(uint32_t slot, struct job_range range, struct store_key *
     if (range.extent == JOB_RANGE_AT) {
         key_job_entry(lower, slot, index, range.name, range.number, 0);
         key_job_entry(upper, slot, index, range.name, range.number, UINT64_MAX);
-        key_step(upper);
+        key_just_after(upper);
     } else if (range.extent == JOB_RANGE_AFTER) {
         key_job_entry(lower, slot, index, range.name, range.number, UINT64_MAX);
-        key_step(lower);
+        key_just_after(lower);
     }
 }
 
@@ -148,7 +158,7 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
     set_bounds(slot, range, &lower, &upper);
 
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
-                                             key_bytes(&lower), key_bytes(&upper), false);
+                                             key_bytes(&lower), key_bytes(&upper), /* is_scan */ false);
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct job_entry entry;
@@ -161,8 +171,8 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
     return err == OK ? closed : err;
 }
 
-/* The jobs of a slot that a purge concerns. Up to SINGLE_JOBS_MAX jobs get a range of keys each. More jobs share
- * one. */
+/* The jobs of a slot that store_purge_add_jobs has found. Up to SINGLE_JOBS_MAX jobs get a range of keys each. More
+ * jobs share one. */
 enum { SINGLE_JOBS_MAX = 16 };
 struct changed_jobs {
     uint64_t count;
@@ -170,8 +180,8 @@ struct changed_jobs {
     struct range all;                /* the lowest and the highest log index */
 };
 
-/* A store_job_visitor that adds each job to a struct changed_jobs. */
-static bool add_changed(void *arg, const struct job_entry *entry)
+/* The visitor of store_purge_add_jobs: adds each job to the struct changed_jobs in `arg`. */
+static bool collect_changed_job(void *arg, const struct job_entry *entry)
 {
     struct changed_jobs *jobs = arg;
     if (jobs->count < SINGLE_JOBS_MAX)
@@ -182,17 +192,18 @@ static bool add_changed(void *arg, const struct job_entry *entry)
 }
 
 /* Adds the rows of the jobs with these log indexes to a purge. */
-static void purge_rows(struct store_purge *purge, uint32_t slot, struct range log_indexes)
+static void add_rows_to_purge(struct store_purge *purge, uint32_t slot, struct range log_indexes)
 {
     struct store_key start, end;
     key_delete_job(&start, slot, log_indexes.start);
     key_delete_job(&end, slot, log_indexes.end);
-    key_step(&end);
+    key_just_after(&end);
     store_purge_add_range(purge, STORE_USERS, &start, &end);
 }
 
 /* Adds the keys from `start` to the end of the index `last` to a purge. */
-static void purge_through(struct store_purge *purge, uint32_t slot, const struct store_key *start, enum job_index last)
+static void add_to_purge_through_index(struct store_purge *purge, uint32_t slot, const struct store_key *start,
+                                       enum job_index last)
 {
     struct store_key end;
     key_job_index(&end, slot, (uint8_t)last);
@@ -203,27 +214,30 @@ static void purge_through(struct store_purge *purge, uint32_t slot, const struct
 enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged)
 {
     struct changed_jobs jobs = {.all = {UINT64_MAX, 0}};
-    enum err err = store_visit_jobs(store, NULL, slot, jobs_changed_after(purged), add_changed, &jobs);
+    enum err err =
+        store_visit_jobs(store, /* snapshot */ NULL, slot, jobs_changed_after(purged), collect_changed_job, &jobs);
     if (err != OK)
         return err;
 
+    /* A few jobs get a range each. Many jobs share one range, from the first to the last of them. */
     if (jobs.count <= SINGLE_JOBS_MAX) {
         for (uint64_t i = 0; i < jobs.count; i++)
-            purge_rows(purge, slot, (struct range){jobs.first[i], jobs.first[i]});
+            add_rows_to_purge(purge, slot, (struct range){jobs.first[i], jobs.first[i]});
         return OK;
     }
 
-    purge_rows(purge, slot, jobs.all);
-    /* So many jobs have also left many tombstones in the indexes, which would slow down scans. */
+    add_rows_to_purge(purge, slot, jobs.all);
+    /* So many jobs have also left many removed entries in the indexes, which slow down scans until they are purged. */
     struct store_key indexes;
     key_job_index(&indexes, slot, JOB_INDEX_BLOCKING);
-    purge_through(purge, slot, &indexes, JOB_INDEX_LAST);
+    add_to_purge_through_index(purge, slot, &indexes, JOB_INDEX_LAST);
     return OK;
 }
 
 void store_purge_add_names(struct store_purge *purge, uint32_t slot)
 {
+    /* JOB_INDEX_BLOCKING directly follows the rows of all users, so one range covers both. */
     struct store_key users;
     key_user(&users, slot, BYTES_NONE);
-    purge_through(purge, slot, &users, JOB_INDEX_BLOCKING); /* it directly follows the index of users */
+    add_to_purge_through_index(purge, slot, &users, JOB_INDEX_BLOCKING);
 }

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rows of delete jobs, and their indexes. A slot keeps every job for weeks, so no lookup may read all of them.
  * The indexes are derived from the rows: they are written with them, and are in no digest, install or backup.
- * Thread: as store.h. */
+ * Thread: as store.h.
+ *
+ * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *delete job* deletes the messages that
+ * match a selection, in many channels. It *blocks* a user if that user's new messages are refused. A *log index* is
+ * the number of an entry in a slot's Raft log. A *purge* removes the bytes of deleted rows from the files. */
 #ifndef STORE_JOBS_H
 #define STORE_JOBS_H
 
@@ -35,10 +39,12 @@ static inline struct job_range jobs_with_id_hash(uint64_t id_hash)
 {
     return (struct job_range){JOB_INDEX_ID, JOB_RANGE_AT, .number = id_hash};
 }
+/* The jobs that block this user. */
 static inline struct job_range jobs_blocking(struct bytes from_uid)
 {
     return (struct job_range){JOB_INDEX_BLOCKING, JOB_RANGE_AT, .name = from_uid};
 }
+/* The jobs that block the users whose names sort after this one. */
 static inline struct job_range jobs_blocking_after(struct bytes from_uid)
 {
     return (struct job_range){JOB_INDEX_BLOCKING, JOB_RANGE_AFTER, .name = from_uid};
@@ -77,13 +83,13 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
                                                  uint32_t slot, uint64_t log_index);
 
-/* Adds to a purge the rows of the ended jobs that have changed after the log index `purged`. Their old versions have
- * names.
+/* Adds to a purge the rows of the ended jobs that have changed after the log index `purged`. The versions of these
+ * rows from before the end still have the names of users and channels.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged);
-/* Adds to a purge the keys that have the names of users: the index of users, and the index of blocks. A purge needs
- * them after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys, because it must not have the
- * name. */
+/* Adds to a purge the keys that have the names of users: the index of users, and JOB_INDEX_BLOCKING. A purge needs
+ * them after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys were removed, because it must not
+ * contain a name itself. */
 void store_purge_add_names(struct store_purge *purge, uint32_t slot);
 
 #endif

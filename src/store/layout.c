@@ -1,6 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds and parses the keys of all families. layout.h has the rules that the keys follow, and README.md has a table
- * of their formats. */
+/* Builds and parses the keys of all families. A key_* function builds a key in *ret, and a key_*_parse function
+ * returns false for a malformed key. Numbers are big-endian (be16, be64), so that keys sort by number. README.md has
+ * a table of the formats.
+ *
+ * Terms:
+ * - A *family* is a kind of rows with a key space of its own.
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *log index* is the number of an entry in a slot's Raft log.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - The *blocks* are the rows of its index by seq: a block of *level* n stands for 2^n seqs (delete_log.c).
+ * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
+ *   expire together.
+ * - A *delete job* deletes the messages that match a selection, in many channels.
+ * - A *proof* says by when all nodes had purged a slot's deletes from their files.
+ * - A *batch marker* is a row with the number of a write (rocks_wal.c). */
 #include "store/layout.h"
 
 #include <string.h>
@@ -44,6 +58,7 @@ static void add_bytes(struct store_key *key, struct bytes bytes)
     key->len += (uint32_t)bytes.len;
 }
 
+/* Appends a channel's name: its type, its id, and 0x00. No id contains 0x00, so no name is a prefix of another. */
 static void add_channel(struct store_key *key, struct channel channel)
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
@@ -52,8 +67,7 @@ static void add_channel(struct store_key *key, struct channel channel)
     add_u8(key, 0);
 }
 
-/* Begins a new key with this text. */
-static void add_text(struct store_key *key, const char *text)
+static void begin_with_text(struct store_key *key, const char *text)
 {
     key->len = 0;
     add_bytes(key, bytes_of_string(text));
@@ -61,18 +75,17 @@ static void add_text(struct store_key *key, const char *text)
 
 void key_identity(struct store_key *ret)
 {
-    add_text(ret, "identity");
+    begin_with_text(ret, "identity");
 }
 
 void key_boot(struct store_key *ret)
 {
-    add_text(ret, "boot");
+    begin_with_text(ret, "boot");
 }
 
 void key_batch_marker(struct store_key *ret, uint64_t number)
 {
-    ret->len = 0;
-    add_text(ret, "batch");
+    begin_with_text(ret, "batch");
     add_be64(ret, number);
 }
 
@@ -88,7 +101,7 @@ bool key_batch_marker_parse(struct bytes key, uint64_t *ret_number)
 void key_peer(struct store_key *ret, uint64_t node_id)
 {
     assert(node_id > 0 && node_id <= UINT16_MAX);
-    add_text(ret, "peer");
+    begin_with_text(ret, "peer");
     add_be16(ret, (uint32_t)node_id);
 }
 
@@ -115,7 +128,7 @@ void key_config(struct store_key *ret, uint32_t slot, uint64_t index)
     add_be64(ret, index);
 }
 
-/* Parses a number at the end of a key of exactly len bytes. */
+/* Parses the number in the last 8 bytes of a key. Returns false unless the key has exactly len bytes. */
 static bool parse_last_be64(struct bytes key, size_t len, uint64_t *ret)
 {
     if (key.len != len)
@@ -173,6 +186,7 @@ bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret
 
 bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel, uint64_t *ret_seq)
 {
+    /* The key is that of the channel, followed by the be64 seq. */
     if (key.len < 8 || !key_channel_parse(bytes_of(key.data, key.len - 8), ret_slot, ret_channel))
         return false;
     return parse_last_be64(key, key.len, ret_seq);
@@ -238,10 +252,11 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
 
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq)
 {
-    /* Without its first byte, the key has the form of a message key. `prefix` gets the bytes in place of the slot,
-     * and is not used. */
-    uint32_t prefix;
-    return key.len > 0 && key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &prefix, ret_channel, ret_seq);
+    /* This key is a message's key with one more byte, the kind, after the slot. So without its first byte, it can be
+     * parsed as a message's key. The result for the slot is then meaningless, and is not used. */
+    uint32_t unused_slot;
+    return key.len > 0 &&
+           key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &unused_slot, ret_channel, ret_seq);
 }
 
 void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel)
@@ -269,7 +284,8 @@ bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq
 
 bool key_ttl_parse_channel(struct bytes key, struct channel *ret_channel)
 {
-    /* Without its seq, the key has the form of the key of an edit. */
+    /* Without its last 8 bytes, the seq, the key has the same form as a key in the index of edits: slot, kind, name
+     * and one number. That number is the time of expiry here. */
     uint64_t expires_ms;
     return key.len > 8 && key_edit_parse(bytes_of(key.data, key.len - 8), ret_channel, &expires_ms);
 }
@@ -296,8 +312,9 @@ void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct
 
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id)
 {
+    /* The key is: be16 slot, be64 generation, u8 type, channel id, 0x00, and the 16 bytes of the dedup id. */
     struct reader reader = reader_of(key);
-    (void)reader_be16(&reader);
+    (void)reader_be16(&reader); /* the slot */
     *ret_generation = reader_be64(&reader);
     ret_channel->type = reader_u8(&reader);
     if (reader.failed)
@@ -369,8 +386,9 @@ void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_ui
 
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel)
 {
+    /* The key is: be16 slot, u8 kind, be16 length of from_uid, from_uid, u8 type, channel id, 0x00. */
     struct reader reader = reader_of(key);
-    (void)reader_be16(&reader);
+    (void)reader_be16(&reader); /* the slot */
     if (reader_u8(&reader) != USERS_CHANNEL)
         return false;
 
@@ -407,6 +425,7 @@ void key_job_entry(struct store_key *ret, uint32_t slot, uint8_t index, struct b
 
 bool key_job_entry_parse(struct bytes key, struct bytes *ret_name, uint64_t *ret_number, uint64_t *ret_log_index)
 {
+    /* The key is: be16 slot, u8 kind, u8 index, name, 0x00, be64 number, be64 log index. */
     enum { BEFORE_NAME = 2 + 1 + 1, AFTER_NAME = 1 + 8 + 8 };
     if (key.len < BEFORE_NAME + AFTER_NAME)
         return false;
@@ -415,8 +434,9 @@ bool key_job_entry_parse(struct bytes key, struct bytes *ret_name, uint64_t *ret
            parse_last_be64(key, key.len, ret_log_index);
 }
 
-void key_step(struct store_key *key)
+void key_just_after(struct store_key *key)
 {
+    /* No key sorts between a key and the same key followed by 0x00. */
     add_u8(key, 0);
 }
 

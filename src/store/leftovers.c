@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Frees disk space before a start, by deleting the unfinished tables of interrupted flushes and compactions. It
  * writes nothing, so it works on a full disk. RocksDB would delete these tables too, but only after opening the
- * database for writing, which needs free space. */
+ * database for writing, which needs free space.
+ *
+ * Terms: A *table* is one of RocksDB's data files. It is *live* if RocksDB lists it as a part of the database. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -43,7 +45,7 @@ static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
 }
 
 /* Opens the store read-only to learn which tables are live, and removes the others. */
-static enum err remove_all(const char *dir, struct why *why)
+static enum err open_and_remove_unused_tables(const char *dir, struct why *why)
 {
     struct store_options options;
     struct store *store = NULL;
@@ -68,7 +70,7 @@ enum err store_remove_leftovers(const char *dir, struct why *why)
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    err = remove_all(dir, why);
+    err = open_and_remove_unused_tables(dir, why);
     (void)close(fd);
     return err;
 }

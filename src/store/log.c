@@ -4,7 +4,17 @@
  *
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
  * because the rows of an install become durable before the log is reset. So at startup, fit_slot adjusts each slot's
- * log to the applied position. */
+ * log to the applied position.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own. Its *hard state* is its term, vote and commit
+ *   index.
+ * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
+ * - The *base* of a log is the position just before its first entry.
+ * - An entry is *lost* if it is within the log, but damaged or missing.
+ * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
+ * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
+ * - store->log is NULL if a read-only store has no Raft log. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -157,35 +167,38 @@ bool store_has_damaged_log(const struct store *store)
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */
-/* How a slot's log relates to its applied position. FITS: the log needs no change. BEGINS_AFTER: an applied entry is
- * damaged, so the entries up to the applied position must be removed. IS_OTHER: the log ends before that position, or
- * has a different entry there, so it must be reset. */
-enum fit { FITS, BEGINS_AFTER, IS_OTHER };
+/* How a slot's log relates to its applied position. FIT_OK: the log needs no change. FIT_NEEDS_TRIM: an applied
+ * entry is damaged, so the entries up to the applied position must be removed. FIT_NEEDS_RESET: the log ends before
+ * that position, or has a different entry there, so all its entries must be removed. */
+enum fit { FIT_OK, FIT_NEEDS_TRIM, FIT_NEEDS_RESET };
 
-/* Compares the slot's log with its applied position, which is known to be committed. */
-static enum err compare(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds, enum fit *ret)
+/* Sets *ret to what the slot's log needs in order to agree with the applied position. That position is known to be
+ * committed, so where they differ, the log is wrong. The position must not be before the base. */
+static enum err compare_with_applied(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
+                                     enum fit *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
-    *ret = IS_OTHER;
+    *ret = FIT_NEEDS_RESET;
     if (applied->index > bounds->last)
         return OK;
     if (applied->index == bounds->base) {
-        *ret = bounds->base_term == applied->term ? FITS : IS_OTHER;
+        *ret = bounds->base_term == applied->term ? FIT_OK : FIT_NEEDS_RESET;
         return OK;
     }
 
-    uint64_t first_lost = raftlog_find_lost(store->log, slot, 0);
+    uint64_t first_lost = raftlog_find_lost(store->log, slot, /* after */ 0);
     bool has_lost_applied = first_lost != 0 && first_lost <= applied->index;
 
-    /* The log has an entry at the applied index. Its term shows whether it is the entry that was applied. */
+    /* The log has an entry at the applied index. Its term shows whether it is the entry that was applied. If not,
+     * *ret stays FIT_NEEDS_RESET. */
     struct store_value value;
     struct raftlog_entry entry;
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
     if (err == ERR_CORRUPT)
-        *ret = BEGINS_AFTER;
+        *ret = FIT_NEEDS_TRIM;
     else if (err == OK && entry.term == applied->term)
-        *ret = has_lost_applied ? BEGINS_AFTER : FITS;
+        *ret = has_lost_applied ? FIT_NEEDS_TRIM : FIT_OK;
     store_value_done(&value);
     return err == ERR_CORRUPT ? OK : err;
 }
@@ -197,7 +210,7 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
 {
     const struct row_applied *applied = &store->applied[slot];
     struct raftlog_bounds bounds;
-    enum fit fit = FITS;
+    enum fit fit = FIT_OK;
 
     raftlog_get_bounds(store->log, slot, &bounds);
     uint64_t lost = raftlog_find_lost(store->log, slot, applied->index);
@@ -208,16 +221,16 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     if (applied->index < bounds.base || applied->index == 0) {
         /* There is nothing to compare: the slot is empty, or a full install is in progress. Reset the log only if the
          * record of its base (the position before its first entry) was lost, which leaves base_term 0. */
-        fit = bounds.base > 0 && bounds.base_term == 0 ? IS_OTHER : FITS;
+        fit = bounds.base > 0 && bounds.base_term == 0 ? FIT_NEEDS_RESET : FIT_OK;
     } else {
-        enum err err = compare(store, slot, &bounds, &fit);
+        enum err err = compare_with_applied(store, slot, &bounds, &fit);
         if (err != OK)
             return why_set(why, err, "cannot read the Raft log of slot %u", slot);
     }
 
-    if (fit == IS_OTHER)
+    if (fit == FIT_NEEDS_RESET)
         store_reset_log(batch, slot, applied->index, applied->term);
-    else if (fit == BEGINS_AFTER)
+    else if (fit == FIT_NEEDS_TRIM)
         store_compact_prefix(batch, slot, applied->index, applied->term);
     return OK;
 }
@@ -233,13 +246,13 @@ static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_o
     if (err == OK && is_read_only)
         raftlog_pretend(store->log, &batch->log);
     else if (err == OK && store_batch_count(batch) > 0)
-        err = store_write(store, batch, true, why);
+        err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);
     return err;
 }
 
 /* Returns whether any slot has ever stored an entry or a hard state. */
-static bool has_entries(struct store *store)
+static bool was_log_used(struct store *store)
 {
     for (uint32_t slot = 0; slot < store->identity.slot_count; slot++) {
         struct raftlog_bounds bounds;
@@ -254,8 +267,9 @@ enum err store_open_log(struct store *store, const struct store_options *options
 {
     struct engine *engine = store->engine;
     bool may_be_missing = store->identity.created || options->accept_short_log;
-    enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,
-                                may_be_missing && !options->read_only, options->read_only, &store->log, why);
+    enum err err =
+        raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,
+                     /* creates */ may_be_missing && !options->read_only, options->read_only, &store->log, why);
 
     /* A read-only store can do without a Raft log. */
     if (err == ERR_NOT_FOUND && options->read_only)
@@ -263,9 +277,10 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
 
-    /* If a new database finds a log that was used, the database of that log is lost. */
+    /* The database was just created. If the Raft log belongs to another data directory or has been used, then the
+     * database that went with it is lost. */
     if (store->identity.created) {
-        bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && has_entries(store));
+        bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && was_log_used(store));
         if (was_used)
             return why_set(why, ERR_LOG_TOO_SHORT,
                            "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);

@@ -20,7 +20,12 @@
  *
  * The caller first syncs a batch of log writes, then calls promise_write, and then sends its vote or
  * acknowledgement. If a promise is lower than the previous one, it is written and synced before the batch. So the
- * file never promises more than the log contains. */
+ * file never promises more than the log contains.
+ *
+ * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *row* is here the promise of one slot.
+ * The *incarnation* is a random number that identifies the data directory. The *cover* says up to which point of the
+ * Raft log the promises are known to be synced. A page is *dirty* if its rows have changed since it was last written.
+ * The *engine* does the I/O (engine.h). STORE_RESYNC is the advice that ends an error message about lost data. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,6 +40,7 @@ enum { SYNCED_BATCH_AT = 3584, SYNCED_BATCH_BYTES = 8 };
 enum { RECORD_HEAD_BYTES = 16, ROW_BYTES = 32, CRC_BYTES = 4 };
 enum { RECORD_USED_BYTES = RECORD_HEAD_BYTES + PAGE_SLOTS * ROW_BYTES + CRC_BYTES };
 #define HEAD_MAGIC "LETHEPRM"
+enum { HEAD_MAGIC_BYTES = sizeof(HEAD_MAGIC) - 1 };
 #define RECORD_MAGIC 0x4d4f5250u
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
 
@@ -57,7 +63,6 @@ struct promise {
     struct buf record;
 };
 
-/* Returns the number of pages that slot_count slots need. */
 static uint32_t pages_of(uint32_t slot_count)
 {
     return (slot_count + PAGE_SLOTS - 1) / PAGE_SLOTS;
@@ -73,10 +78,10 @@ static uint64_t place_offset(uint32_t page, uint32_t place)
  * invalid. */
 static uint32_t record_crc(uint64_t incarnation, struct bytes covered)
 {
-    uint8_t bound[8];
+    uint8_t encoded[8];
     for (int i = 0; i < 8; i++)
-        bound[i] = (uint8_t)(incarnation >> (8 * i));
-    return crc32c_more(crc32c(bytes_of(bound, sizeof(bound))), covered);
+        encoded[i] = (uint8_t)(incarnation >> (8 * i));
+    return crc32c_more(crc32c(bytes_of(encoded, sizeof(encoded))), covered);
 }
 
 /* Appends a record: the version `number` of a page, which has PAGE_SLOTS rows. */
@@ -99,8 +104,8 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
     buf_put_le32(buf, record_crc(incarnation, covered));
 }
 
-/* Decodes a record into `rows` (may be NULL), and returns its number. Returns 0 and leaves `rows` unchanged if the
- * record is invalid. */
+/* Decodes the record in one place of a page into `rows` (may be NULL), and returns the record's number. Returns 0
+ * and leaves `rows` unchanged if the record is invalid. */
 static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
     struct reader reader = reader_of(place);
@@ -126,8 +131,7 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
     return number;
 }
 
-/* Appends zeros until the buffer has `len` bytes. */
-static void pad(struct buf *buf, size_t len)
+static void pad_with_zeros(struct buf *buf, size_t len)
 {
     assert(buf->len <= len);
     size_t more = len - buf->len;
@@ -136,12 +140,12 @@ static void pad(struct buf *buf, size_t len)
 
 static void encode_head(struct buf *buf, const struct store_identity *identity)
 {
-    buf_append(buf, HEAD_MAGIC, 8);
+    buf_append(buf, HEAD_MAGIC, HEAD_MAGIC_BYTES);
     buf_put_le32(buf, FILE_VERSION);
     buf_put_le32(buf, identity->slot_count);
     buf_put_le64(buf, identity->incarnation);
     buf_put_le32(buf, crc32c(buf_bytes(buf)));
-    pad(buf, HEAD_BYTES);
+    pad_with_zeros(buf, HEAD_BYTES);
 }
 
 struct promise_head {
@@ -149,17 +153,18 @@ struct promise_head {
     uint64_t incarnation;
 };
 
+/* Decodes and verifies the header, and checks that the file is long enough for all its pages. */
 static enum err decode_head(struct bytes file, struct promise_head *ret, struct why *why)
 {
     struct reader reader = reader_of(file);
-    struct bytes magic = reader_bytes(&reader, 8);
+    struct bytes magic = reader_bytes(&reader, HEAD_MAGIC_BYTES);
     uint32_t version = reader_le32(&reader);
     ret->slot_count = reader_le32(&reader);
     ret->incarnation = reader_le64(&reader);
     struct bytes covered = bytes_of(file.data, (size_t)(reader.at - file.data));
     uint32_t crc = reader_le32(&reader);
 
-    if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, 8)) || crc != crc32c(covered))
+    if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, HEAD_MAGIC_BYTES)) || crc != crc32c(covered))
         return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC);
     if (version != FILE_VERSION)
         return why_set(why, ERR_WRONG_FORMAT,
@@ -167,12 +172,15 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
                        "that wrote it",
                        version, FILE_VERSION);
     bool is_count_valid = ret->slot_count > 0 && ret->slot_count <= SLOTS_MAX;
+
+    /* A page after the last one would begin where the file must end. */
     bool has_all_pages = is_count_valid && file.len >= place_offset(pages_of(ret->slot_count), 0);
     if (!has_all_pages)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
     return OK;
 }
 
+/* Checks that the file belongs to the data directory with this identity. */
 static enum err check_head(const struct promise_head *head, const struct store_identity *identity, struct why *why)
 {
     if (head->incarnation == identity->incarnation && head->slot_count == identity->slot_count)
@@ -192,7 +200,7 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     /* The first place of each page gets record 1, which promises nothing. The other two places are zeros. */
     for (uint32_t page = 0; page < pages_of(identity->slot_count); page++) {
         encode_record(&file, identity->incarnation, page, 1, rows);
-        pad(&file, place_offset(page + 1, 0));
+        pad_with_zeros(&file, place_offset(page + 1, 0));
     }
 
     enum err err = engine->ops->replace_promise(engine, buf_bytes(&file), why);
@@ -200,29 +208,29 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     return err;
 }
 
-/* Loads the rows of page `number` from the newest valid record of its three places. */
-static enum err load_page(struct promise *promise, struct bytes file, uint32_t number, struct why *why)
+/* Loads the rows of a page from the newest valid record of its three places. */
+static enum err load_page(struct promise *promise, struct bytes file, uint32_t page_index, struct why *why)
 {
-    struct page *page = &promise->pages[number];
+    struct page *page = &promise->pages[page_index];
     for (uint32_t place = 0; place < PLACES; place++) {
-        struct bytes bytes = bytes_of(file.data + place_offset(number, place), PLACE_BYTES);
-        page->numbers[place] = decode_record(bytes, promise->incarnation, number, NULL);
+        struct bytes bytes = bytes_of(file.data + place_offset(page_index, place), PLACE_BYTES);
+        page->numbers[place] = decode_record(bytes, promise->incarnation, page_index, NULL);
         if (page->numbers[place] > page->numbers[page->newest])
             page->newest = (uint8_t)place;
     }
     if (page->numbers[page->newest] == 0)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
-                       number * PAGE_SLOTS, number * PAGE_SLOTS + PAGE_SLOTS - 1);
+                       page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
-    (void)decode_record(bytes_of(file.data + place_offset(number, page->newest), PLACE_BYTES), promise->incarnation,
-                        number, &promise->rows[number * PAGE_SLOTS]);
+    (void)decode_record(bytes_of(file.data + place_offset(page_index, page->newest), PLACE_BYTES), promise->incarnation,
+                        page_index, &promise->rows[page_index * PAGE_SLOTS]);
 
-    /* The caller syncs the file before anything is written. */
+    /* The record counts as synced, because load_file syncs the file before anything is written. */
     page->synced = page->newest;
     return OK;
 }
 
-/* Returns zeros if the cover was never written, or a power cut has torn it. */
+/* Reads the cover from the file's header. Returns zeros if it was never written, or a power cut has torn it. */
 static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation)
 {
     struct promise_cover cover;
@@ -254,7 +262,8 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
     return err;
 }
 
-/* Returns 0 if the number was never written, or a power cut has torn it. */
+/* Reads the number of the last synced batch from the file's header. Returns 0 if it was never written, or a power
+ * cut has torn it. */
 static uint64_t decode_synced_batch(struct bytes file, uint64_t incarnation)
 {
     struct reader reader = reader_of(bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES + CRC_BYTES));
@@ -287,8 +296,8 @@ enum err promise_write_synced_batch(struct promise *promise, uint64_t number, st
     return err;
 }
 
-/* Allocates the rows and pages for the number of slots in the header. */
-static void set_up(struct promise *promise, const struct promise_head *head)
+/* Takes over the header's values, and allocates the rows and pages for its number of slots. */
+static void allocate_pages(struct promise *promise, const struct promise_head *head)
 {
     promise->incarnation = head->incarnation;
     promise->slot_count = head->slot_count;
@@ -299,7 +308,7 @@ static void set_up(struct promise *promise, const struct promise_head *head)
 
 /* Reads the promise file, and then syncs it. After a kill of the process, the newest records may be only in the page
  * cache, and they must be durable before an older place is overwritten. */
-static enum err load(struct promise *promise, const struct store_identity *identity, struct why *why)
+static enum err load_file(struct promise *promise, const struct store_identity *identity, struct why *why)
 {
     enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
     struct engine *engine = promise->engine;
@@ -313,7 +322,7 @@ static enum err load(struct promise *promise, const struct store_identity *ident
         err = check_head(&head, identity, why);
 
     if (err == OK) {
-        set_up(promise, &head);
+        allocate_pages(promise, &head);
         promise->cover = decode_cover(buf_bytes(&file), head.incarnation);
         promise->synced_batch = decode_synced_batch(buf_bytes(&file), head.incarnation);
     }
@@ -333,7 +342,7 @@ enum err promise_open(struct engine *engine, const struct store_identity *identi
     mutex_init(&promise->lock);
     promise->engine = engine;
 
-    enum err err = load(promise, identity, why);
+    enum err err = load_file(promise, identity, why);
     if (err != OK) {
         promise_close(promise);
         return err;
@@ -394,6 +403,7 @@ void promise_set(struct promise *promise, uint32_t slot, const struct promise_ro
 
 bool promise_is_dirty(const struct promise *promise)
 {
+    /* The cast removes const only to take the lock. */
     struct mutex *lock = &((struct promise *)(uintptr_t)promise)->lock;
     mutex_lock(lock);
     bool is_dirty = promise->is_dirty;
@@ -401,10 +411,10 @@ bool promise_is_dirty(const struct promise *promise)
     return is_dirty;
 }
 
-/* Writes the rows of page `number` as a new record, without a sync. The caller holds the lock. */
-static enum err write_page(struct promise *promise, uint32_t number, struct why *why)
+/* Writes the rows of a page as a new record, without a sync. The caller holds the lock. */
+static enum err write_page(struct promise *promise, uint32_t page_index, struct why *why)
 {
-    struct page *page = &promise->pages[number];
+    struct page *page = &promise->pages[page_index];
 
     /* Keep the newest record and the last synced one, so that a torn write damages neither. */
     uint8_t place = 0;
@@ -412,19 +422,20 @@ static enum err write_page(struct promise *promise, uint32_t number, struct why 
         place++;
     assert(place < PLACES);
 
-    uint64_t next = page->numbers[page->newest] + 1;
-    if (next > RECORD_NUMBER_MAX) /* decode_record would reject the record */
+    uint64_t record_number = page->numbers[page->newest] + 1;
+    if (record_number > RECORD_NUMBER_MAX) /* decode_record would reject the record */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC);
 
     buf_clear(&promise->record);
-    encode_record(&promise->record, promise->incarnation, number, next, &promise->rows[number * PAGE_SLOTS]);
+    encode_record(&promise->record, promise->incarnation, page_index, record_number,
+                  &promise->rows[page_index * PAGE_SLOTS]);
     FAILPOINT("promise.page");
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->record),
-                                                       place_offset(number, place), why);
+                                                       place_offset(page_index, place), why);
     if (err != OK)
         return err;
 
-    page->numbers[place] = next;
+    page->numbers[place] = record_number;
     page->newest = place;
     page->is_dirty = false;
     promise->is_unsynced = true;
@@ -449,12 +460,13 @@ enum err promise_write(struct promise *promise, struct why *why)
  * place. */
 enum err promise_sync(struct promise *promise, struct why *why)
 {
+    /* Copy the state of the pages, to know afterwards which records the sync has covered. */
     mutex_lock(&promise->lock);
-    bool has_work = promise->is_unsynced;
+    bool needs_sync = promise->is_unsynced;
     promise->is_unsynced = false;
-    struct page *before = has_work ? alloc_copy(promise->pages, promise->pages_count * sizeof(*before)) : NULL;
+    struct page *before = needs_sync ? alloc_copy(promise->pages, promise->pages_count * sizeof(*before)) : NULL;
     mutex_unlock(&promise->lock);
-    if (!has_work)
+    if (!needs_sync)
         return OK;
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);

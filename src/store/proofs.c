@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the rows that say when all nodes had purged a slot's deletes (proofs.h). */
+/* Writes and reads proofs (proofs.h). A *proof* is a row that says by when all nodes had purged the deletes of a
+ * slot (shard) up to some index of its Raft log. To *purge* is to remove the bytes of deleted messages from the
+ * files. The *scope* says whether a proof is about all deletes, or only about the urgent ones, the erasures. */
 #include "store/proofs.h"
 
 #include "store/internal.h"
@@ -23,13 +25,15 @@ enum err store_visit_proofs(struct store *store, const struct store_snapshot *sn
                             enum purge_scope scope, uint64_t from, store_proof_visitor *visit, void *arg)
 {
     const struct engine_ops *ops = store->engine->ops;
+
+    /* A proof's key ends with the log index up to which the slot was purged, so those from `from` on cover `from`. */
     struct store_key lower, upper;
     key_proof(&lower, slot, (uint8_t)scope, from);
     key_proof(&upper, slot, (uint8_t)scope, UINT64_MAX);
-    key_step(&upper);
+    key_just_after(&upper);
 
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
-                                             key_bytes(&lower), key_bytes(&upper), false);
+                                             key_bytes(&lower), key_bytes(&upper), /* is_scan */ false);
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct row_proof row;

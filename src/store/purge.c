@@ -1,12 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The bookkeeping of purges: stores the markers that request a purge and the last completed purge, and collects
- * the key ranges of a struct store_purge. rocks_purge.c rewrites the files. */
+ * the key ranges of a struct store_purge. rocks_purge.c rewrites the files.
+ *
+ * Terms: A *purge* removes the bytes of deleted rows from the files. A *marker* is a log index and a time, stored
+ * for one slot (shard). It says either up to which entry of the Raft log the slot must be purged, or up to which it
+ * has been. A *row* is a key with its value. A *family* is a kind of rows with a key space of its own. An *engine
+ * key* is a key as RocksDB stores it: one byte for the family, then the key. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "store/internal.h"
 
+/* Appends the marker to `buf`, and returns the contents of `buf`. */
 static struct bytes encode_marker(struct row_purge_marker marker, struct buf *buf)
 {
     buf_put_le64(buf, marker.log_index);
@@ -40,7 +46,7 @@ enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_s
     *ret = (struct row_purge_marker){0};
 
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, slot, kind, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, kind, &value, &bytes);
     if (err == OK)
         err = decode_marker(bytes, ret);
 
@@ -56,8 +62,8 @@ void store_put_purged(struct store_batch *batch, uint32_t slot, enum store_slot_
     buf_done(&buf);
 }
 
-/* Returns a new key in the engine's form: the family, then `key`. The caller frees its data. */
-static struct bytes copy_key(uint8_t family, struct bytes key)
+/* Allocates the engine key for `key` in this family. The caller frees its data. */
+static struct bytes make_engine_key(uint8_t family, struct bytes key)
 {
     uint8_t *data = alloc(1 + key.len);
     data[0] = family;
@@ -66,7 +72,7 @@ static struct bytes copy_key(uint8_t family, struct bytes key)
     return bytes_of(data, 1 + key.len);
 }
 
-/* Takes ownership of the memory of both keys. */
+/* Adds the engine keys in [start, end) to the purge, and takes ownership of the memory of both. */
 static void append_range(struct store_purge *purge, struct bytes start, struct bytes end)
 {
     purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
@@ -109,7 +115,8 @@ void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *othe
 void store_purge_add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
                            const struct store_key *end)
 {
-    append_range(purge, copy_key((uint8_t)family, key_bytes(start)), copy_key((uint8_t)family, key_bytes(end)));
+    append_range(purge, make_engine_key((uint8_t)family, key_bytes(start)),
+                 make_engine_key((uint8_t)family, key_bytes(end)));
 }
 
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs)
@@ -117,7 +124,7 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
     struct store_key start, end;
     key_channel_seq(&start, slot, channel, seqs.start);
     key_channel_seq(&end, slot, channel, seqs.end);
-    key_step(&end);
+    key_just_after(&end);
     store_purge_add_range(purge, STORE_MESSAGES, &start, &end);
 }
 
@@ -125,9 +132,11 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
 {
     assert(family < STORE_FAMILIES);
     if (family < STORE_MESSAGES) {
-        /* These keys do not begin with the slot, and the family is small. Besides, each slot has a copy of the rules
-         * and holds, which name channels of all slots. */
-        append_range(purge, copy_key((uint8_t)family, BYTES_NONE), copy_key((uint8_t)(family + 1), BYTES_NONE));
+        /* Take the whole family, up to where the next one begins. The keys of the families before STORE_MESSAGES do
+         * not begin with the slot, and these families are small. Besides, each slot has a copy of the retention
+         * rules and legal holds, which name channels of all slots. */
+        append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
+                     make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;
     }
 

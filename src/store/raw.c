@@ -1,6 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements raw.h: converts between encoded rows and struct store_row, and iterates over encoded rows in key order.
- * Installs use these functions to copy a slot from one node to another. */
+ * Installs use these functions to copy a slot from one node to another.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
+ * - A *seq* is the number of a message in its channel.
+ * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
+ *   expire together.
+ * - A *delete job* deletes the messages that match a selection, in many channels.
+ * - A *user row* says that a user has written in a channel.
+ * - A *proof* says by when all nodes had purged a slot's deletes from their files. */
 #include "store/raw.h"
 
 #include <stdlib.h>
@@ -10,11 +25,11 @@
 #include "store/internal.h"
 
 /* The key of a slot value is: u8 kind, be16 slot, u8 enum store_slot_key. */
-enum { SMALL_KEY_BYTES = 1 + 2 + 1 };
+enum { SLOT_VALUE_KEY_BYTES = 1 + 2 + 1 };
 
-static bool key_is(struct bytes key, const struct store_key *made)
+static bool key_is(struct bytes key, const struct store_key *built_key)
 {
-    return bytes_is_equal(key, key_bytes(made));
+    return bytes_is_equal(key, key_bytes(built_key));
 }
 
 /* Returns the slot of a key that begins with one, or 0 if the key is too short. */
@@ -31,34 +46,35 @@ bool store_is_replicated_key(uint64_t key)
     return false;
 }
 
-/* Decodes a slot value. Only replicated values are valid. */
+/* Decodes a slot value. Only those that are equal on all replicas are valid, because an install copies no others. */
 static enum err decode_slot_value(struct bytes key, struct bytes value, struct store_row *ret)
 {
-    if (key.len != SMALL_KEY_BYTES)
+    if (key.len != SLOT_VALUE_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
     ret->number = key.data[3];
 
     /* Building the key again checks its first byte too. */
-    struct store_key made;
-    key_slot_value(&made, ret->slot, key.data[3]);
-    if (!key_is(key, &made) || !store_is_replicated_key(ret->number))
+    struct store_key built_key;
+    key_slot_value(&built_key, ret->slot, key.data[3]);
+    if (!key_is(key, &built_key) || !store_is_replicated_key(ret->number))
         return ERR_CORRUPT;
 
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }
 
-/* Decodes a row of the delete log. Only records are valid, not the rows of their indexes. */
-static enum err decode_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
+/* Decodes a row of the delete log. Only records are valid, not the rows of their indexes. `extra` provides the
+ * memory for the record's ranges. */
+static enum err decode_delete_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
     if (key.len < 2 || !key_delete_record_parse(key, &ret->number))
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
     /* Building the key again checks the kind of the row too. */
-    struct store_key made;
-    key_delete_record(&made, ret->slot, ret->number);
-    if (!key_is(key, &made))
+    struct store_key built_key;
+    key_delete_record(&built_key, ret->slot, ret->number);
+    if (!key_is(key, &built_key))
         return ERR_CORRUPT;
 
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
@@ -66,8 +82,8 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
-/* Decodes a row of STORE_USERS: a proof, a delete job, or a user's channel. */
-static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
+/* Decodes a row of the family STORE_USERS, whose key shows what it is: a proof, a delete job, or a user row. */
+static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
 
@@ -90,6 +106,7 @@ static enum err decode_user(struct bytes key, struct bytes value, struct store_r
  * from these names relies on the limits. */
 static bool has_valid_names(const struct store_row *row)
 {
+    /* Slot values, jobs and proofs have no channel, and neither has the delete record of a forgotten channel. */
     bool needs_channel = row->family != STORE_SLOTS && row->family != STORE_USERS && row->family != STORE_DELETE_LOG;
     if (needs_channel && row->channel.id.len == 0)
         return false;
@@ -119,7 +136,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         err = record_deleted_decode(key, value, &row.deleted);
         break;
     case STORE_DELETE_LOG:
-        err = decode_record(key, value, extra, &row);
+        err = decode_delete_record(key, value, extra, &row);
         break;
     case STORE_DEDUP:
         parsed = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
@@ -127,12 +144,12 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         row.slot = slot_of_key(key);
         break;
     case STORE_USERS:
-        err = decode_user(key, value, &row);
+        err = decode_users_family_row(key, value, &row);
         break;
     case STORE_DEFAULT:
     case STORE_INDEXES:
     case STORE_FAMILIES:
-    default:
+    default: /* not valid here; store_edit_decode decodes the index of edits */
         return ERR_CORRUPT;
     }
 
@@ -152,6 +169,7 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
     return record_edit_decode(key, value, &ret->message.edit);
 }
 
+/* Builds the key of a decoded row. What row->number means depends on the family (struct store_row). */
 static void make_key(const struct store_row *row, struct store_key *ret)
 {
     switch (row->family) {
@@ -189,12 +207,12 @@ static void make_key(const struct store_row *row, struct store_key *ret)
 
 void store_row_encode(const struct store_row *row, struct buf *key, struct buf *value)
 {
-    struct store_key made;
-    make_key(row, &made);
+    struct store_key built_key;
+    make_key(row, &built_key);
     buf_clear(key);
-    buf_append_bytes(key, key_bytes(&made));
+    buf_append_bytes(key, key_bytes(&built_key));
 
-    struct bytes bytes = key_bytes(&made);
+    struct bytes bytes = key_bytes(&built_key);
     switch (row->family) {
     case STORE_SLOTS:
         record_opaque_encode(value, STORE_SLOTS, bytes, row->small);
@@ -246,7 +264,7 @@ bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint
 
 void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value)
 {
-    enum { OPERATION_BYTES = 8 };
+    enum { OPERATION_BYTES = 8 }; /* what RocksDB needs in addition to the key and the value */
     struct engine *engine = batch->store->engine;
     engine->ops->batch_put(engine, batch->rows, family, key, value);
     batch->bytes += key.len + value.len + OPERATION_BYTES;
@@ -263,8 +281,9 @@ struct store_raw {
     struct store_key lower, upper;
 };
 
-/* Sets [raw->lower, raw->upper) to the keys that `range` selects. The indexes that a receiver builds itself lie
- * outside. */
+/* Sets [raw->lower, raw->upper) to the keys that `range` selects. The bounds leave out the indexes that the receiver
+ * of an install builds itself: those of ttls, of delete records and of jobs. Sets raw->err if range->after is too
+ * long. */
 static void set_bounds(struct store_raw *raw, const struct store_raw_range *range)
 {
     if (range->channel != NULL) {
@@ -279,10 +298,10 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
     } else if (range->family == STORE_DELETE_LOG) {
         key_delete_record(&raw->lower, range->slot, 0);
         key_delete_record(&raw->upper, range->slot, UINT64_MAX);
-        key_step(&raw->upper);
+        key_just_after(&raw->upper);
     } else if (range->family == STORE_USERS) {
         key_slot(&raw->lower, range->slot);
-        key_job_index(&raw->upper, range->slot, 0);
+        key_job_index(&raw->upper, range->slot, 0); /* sorts before the first index of jobs */
     } else {
         key_slot(&raw->lower, range->slot);
         key_slot(&raw->upper, range->slot);
@@ -297,13 +316,14 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         }
         memcpy(raw->lower.data, range->after.data, range->after.len);
         raw->lower.len = (uint32_t)range->after.len;
-        key_step(&raw->lower);
+        key_just_after(&raw->lower);
     }
 }
 
 struct store_raw *store_raw_open(struct store *store, const struct store_snapshot *snapshot,
                                  const struct store_raw_range *range)
 {
+    /* The two bounds at the end of the struct are large, so they are not zeroed. */
     struct store_raw *raw = alloc(sizeof(*raw));
     memset(raw, 0, offsetof(struct store_raw, lower));
     raw->store = store;
@@ -314,7 +334,7 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
         struct engine *engine = store->engine;
         raw->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), raw->family, key_bytes(&raw->lower),
-                                          key_bytes(&raw->upper), true);
+                                          key_bytes(&raw->upper), /* is_scan */ true);
     }
     return raw;
 }
@@ -334,8 +354,8 @@ bool store_raw_next(struct store_raw *raw)
     if (!raw->rows->valid)
         return false;
 
-    /* Verify the checksum, so that a damaged row is not copied to another node. The length check leaves room for
-     * key_step, if this key comes back as `after`. */
+    /* Verify the checksum, so that a damaged row is not copied to another node. The key must also be shorter than
+     * the maximum: a caller may continue after it (store_raw_range.after), and set_bounds then appends a byte. */
     struct reader fields;
     if (raw->rows->key.len >= KEY_MAX_BYTES)
         raw->err = ERR_CORRUPT;
@@ -360,6 +380,8 @@ enum err store_raw_done(struct store_raw *raw)
         return OK;
 
     enum err err = raw->err;
+
+    /* The engine reports a failed read only when its iterator is closed. */
     if (raw->rows != NULL) {
         enum err status = raw->store->engine->ops->iter_close(raw->rows);
         err = err == OK ? status : err;

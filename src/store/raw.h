@@ -25,6 +25,7 @@ static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_PURGED_EVERYWHERE,
                                                             STORE_SLOT_ERASED_EVERYWHERE,
                                                             STORE_SLOT_SENDERS_DROPPED};
+/* Returns whether `key` is one of store_replicated_keys. */
 bool store_is_replicated_key(uint64_t key);
 
 enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF };
@@ -66,6 +67,7 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
 void store_message_key(uint32_t slot, struct channel channel, uint64_t seq, struct buf *ret);
 /* Parses the key of a message; returns false if `key` is malformed. *ret_channel points into `key`. */
 bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
+/* Adds a row that is already encoded to the batch. It neither checks the row nor updates any index. */
 void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value);
 
 /* ---- raw iterators -------------------------------------------------------------------------------
@@ -83,8 +85,10 @@ struct store_raw_range {
     struct bytes after;     /* start after this key; empty: from the beginning */
 };
 
+/* Opens an iterator over the encoded rows in `range`, in key order. Free it with store_raw_done. */
 struct store_raw *store_raw_open(struct store *store, const struct store_snapshot *snapshot,
                                  const struct store_raw_range *range);
+/* Moves to the next row, and verifies its checksum. Returns false at the end and after an error. */
 bool store_raw_next(struct store_raw *raw);
 struct bytes store_raw_key(const struct store_raw *raw);
 struct bytes store_raw_value(const struct store_raw *raw);

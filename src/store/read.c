@@ -1,6 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads of single rows, and snapshots. This file also keeps each thread's state for store_forbid_waiting and
- * store_count_reads. Scans are in iter.c. */
+ * store_count_reads. Scans are in iter.c.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - The *engine* is the key-value database under the store (engine.h).
+ * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
+ * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
+ *   expire together.
+ * - A *snapshot* is a fixed view of the rows; NULL stands for the newest state. The pointers in a returned row point
+ *   into the caller's struct store_value. */
 #include <string.h>
 
 #include "store/internal.h"
@@ -28,8 +43,9 @@ void store_count_reads(atomic_uint *count)
     reads_count = count;
 }
 
-/* Makes this thread's read count odd, and adds `step`. So step 0 marks the beginning of a read, and step 1 its end. */
-static void count_step(unsigned step)
+/* Updates the count of store_count_reads, which is odd during a read and even otherwise. Step 0 marks the beginning
+ * of a read: it makes the count odd. Step 1 marks its end: it raises the count to the next even number. */
+static void advance_read_count(unsigned step)
 {
     if (reads_count == NULL)
         return;
@@ -41,17 +57,19 @@ static void count_step(unsigned step)
 
 void engine_begin_read(void)
 {
-    count_step(0);
+    advance_read_count(/* step */ 0);
 }
 
 void engine_note_read(void)
 {
-    count_step(1);
+    advance_read_count(/* step */ 1);
 }
 
 bool store_forbid_waiting(bool is_forbidden)
 {
     bool was_forbidden = no_wait_section != 0;
+
+    /* Each call that forbids waiting begins a section with a new number. 0 means that the thread may wait. */
     no_wait_section = is_forbidden ? ++no_wait_sections : 0;
     would_have_waited = false;
     return was_forbidden;
@@ -87,8 +105,8 @@ void store_snapshot_free(struct store *store, struct store_snapshot *snapshot)
     atomic_fetch_sub(&store->open_snapshots, 1);
 }
 
-static enum err get(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
-                    const struct store_key *key, struct buf *ret)
+static enum err get_row(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
+                        const struct store_key *key, struct buf *ret)
 {
     return store->engine->ops->get(store->engine, store_engine_snapshot(snapshot), family, key_bytes(key), ret);
 }
@@ -99,7 +117,7 @@ enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *
     struct buf raw = BUF_INIT;
     key_peer(&key, node_id);
 
-    enum err err = get(store, NULL, STORE_DEFAULT, &key, &raw);
+    enum err err = get_row(store, /* snapshot */ NULL, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = record_peer_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);
@@ -111,7 +129,7 @@ enum err store_get_slot_value(struct store *store, const struct store_snapshot *
 {
     struct store_key key;
     key_slot_value(&key, slot, (uint8_t)which);
-    enum err err = get(store, snapshot, STORE_SLOTS, &key, &value->raw);
+    enum err err = get_row(store, snapshot, STORE_SLOTS, &key, &value->raw);
     if (err != OK)
         return err;
     return record_opaque_decode(STORE_SLOTS, key_bytes(&key), buf_bytes(&value->raw), ret);
@@ -122,7 +140,7 @@ enum err store_get_current(struct store *store, uint32_t slot, struct row_curren
     struct store_value value;
     struct bytes bytes = BYTES_NONE;
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_CURRENT, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_CURRENT, &value, &bytes);
 
     /* Without a row, the reader is empty and returns zeros. */
     struct reader reader = reader_of(bytes);
@@ -144,7 +162,7 @@ enum err store_get_applied(struct store *store, const struct store_snapshot *sna
     key_applied(&key, slot);
     *ret = (struct row_applied){0};
 
-    enum err err = get(store, snapshot, STORE_SLOTS, &key, &raw);
+    enum err err = get_row(store, snapshot, STORE_SLOTS, &key, &raw);
     if (err == OK)
         err = record_applied_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);
@@ -165,7 +183,7 @@ enum err store_get_message(struct store *store, const struct store_snapshot *sna
     struct store_key key;
     key_channel_seq(&key, slot, channel, seq);
 
-    enum err err = get(store, snapshot, STORE_MESSAGES, &key, &value->raw);
+    enum err err = get_row(store, snapshot, STORE_MESSAGES, &key, &value->raw);
     if (err != OK)
         return err;
     return record_message_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
@@ -177,7 +195,7 @@ enum err store_get_channel(struct store *store, const struct store_snapshot *sna
     struct store_key key;
     key_channel(&key, slot, channel);
 
-    enum err err = get(store, snapshot, STORE_CHANNELS, &key, &value->raw);
+    enum err err = get_row(store, snapshot, STORE_CHANNELS, &key, &value->raw);
     if (err != OK)
         return err;
     return record_channel_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
@@ -189,7 +207,7 @@ enum err store_get_delete_record(struct store *store, const struct store_snapsho
     struct store_key key;
     key_delete_record(&key, slot, log_index);
 
-    enum err err = get(store, snapshot, STORE_DELETE_LOG, &key, &value->raw);
+    enum err err = get_row(store, snapshot, STORE_DELETE_LOG, &key, &value->raw);
     if (err != OK)
         return err;
     return record_delete_record_decode(key_bytes(&key), buf_bytes(&value->raw), &value->extra, ret);
@@ -202,7 +220,7 @@ enum err store_get_dedup(struct store *store, const struct store_snapshot *snaps
     struct buf raw = BUF_INIT;
     key_dedup(&key, slot, generation, channel, id);
 
-    enum err err = get(store, snapshot, STORE_DEDUP, &key, &raw);
+    enum err err = get_row(store, snapshot, STORE_DEDUP, &key, &raw);
     if (err == OK)
         err = record_dedup_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);
@@ -216,7 +234,7 @@ enum err store_get_user_channel(struct store *store, const struct store_snapshot
     struct buf raw = BUF_INIT;
     key_user_channel(&key, slot, from_uid, channel);
 
-    enum err err = get(store, snapshot, STORE_USERS, &key, &raw);
+    enum err err = get_row(store, snapshot, STORE_USERS, &key, &raw);
     if (err == OK)
         err = record_user_channel_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);
@@ -228,12 +246,12 @@ enum err store_get_delete_job(struct store *store, const struct store_snapshot *
 {
     struct store_key key;
     key_delete_job(&key, slot, log_index);
-    enum err err = get(store, snapshot, STORE_USERS, &key, &value->raw);
+    enum err err = get_row(store, snapshot, STORE_USERS, &key, &value->raw);
     return err == OK ? record_delete_job_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
 }
 
-/* Finds the row of the channel with the highest seq in its key that is at most `seq`. Copies its value to raw and its
- * key to ret_key. */
+/* Finds the channel's last row at or before `seq`, in a family whose keys end with a seq. Copies its value to raw
+ * and its key to ret_key. */
 static enum err find_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
                             uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
                             struct buf *raw)
@@ -242,11 +260,11 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
     struct store_key lower, upper;
     key_channel_seq(&lower, slot, channel, 0);
     key_channel_seq(&upper, slot, channel, seq);
-    key_step(&upper);
+    key_just_after(&upper);
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
-                                             key_bytes(&upper), false);
-    /* Check first that the range has a row. Otherwise RocksDB would search backwards through the removed rows of all
-     * earlier channels. */
+                                             key_bytes(&upper), /* is_scan */ false);
+    /* In a search for a message, check first that the range has one. Otherwise RocksDB would search backwards
+     * through the removed rows of all earlier channels. */
     bool may_have_row = true;
     if (family == STORE_MESSAGES) {
         ops->iter_first(iter);
@@ -280,6 +298,7 @@ enum err store_find_message_before(struct store *store, const struct store_snaps
     if (err != OK)
         return err;
 
+    /* The seq of the message is only in its key. */
     struct channel found;
     uint32_t found_slot;
     return key_channel_seq_parse(key_bytes(&key), &found_slot, &found, ret_seq) ? OK : ERR_CORRUPT;

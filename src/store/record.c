@@ -1,7 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the values of rows (record.h). Each kind of row has one *_fields function, which describes its
- * fields for both directions. A value does not repeat what its key contains, and an absent optional field of a
- * message takes one bit. */
+/* Encodes and decodes the values of rows (record.h). A value is a version byte, the fields, and a checksum that also
+ * covers the family and the key. Each kind of row has one *_fields function, which describes its fields for both
+ * directions: a struct codec either writes the fields or reads them (base/codec.h), and codec_check rejects invalid
+ * input when reading. A value does not repeat what its key contains, and an absent optional field of a message takes
+ * one bit.
+ *
+ * Terms:
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *log index* is the number of an entry in a slot's Raft log.
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why.
+ * - A *delete job* deletes the messages that match a selection, in many channels.
+ * - An *opaque* value is bytes that the store does not interpret.
+ * - rows.h describes the fields of all rows. */
 #include "store/record.h"
 
 #include <string.h>
@@ -11,8 +25,8 @@
 
 static uint32_t row_crc(enum store_family family, struct bytes key, struct bytes value)
 {
-    uint8_t first = (uint8_t)family;
-    uint32_t crc = crc32c(bytes_of(&first, 1));
+    uint8_t family_byte = (uint8_t)family;
+    uint32_t crc = crc32c(bytes_of(&family_byte, 1));
     crc = crc32c_more(crc, key);
     return crc32c_more(crc, value);
 }
@@ -40,7 +54,7 @@ void record_seal(struct buf *value, enum store_family family, struct bytes key)
 }
 
 /* Begins a new value, with its version. */
-static void begin(struct buf *value)
+static void begin_value(struct buf *value)
 {
     buf_clear(value);
     buf_put_u8(value, RECORD_VERSION);
@@ -49,17 +63,19 @@ static void begin(struct buf *value)
 /* Encodes or decodes the fields of one kind of row, depending on the direction of the codec. */
 typedef void record_fields(struct codec *codec, void *row);
 
-static void encode(struct buf *value, enum store_family family, struct bytes key, record_fields *fields,
-                   const void *row)
+/* Replaces the contents of `value` with the encoded row: the version, what `fields` writes, and the checksum. */
+static void encode_row(struct buf *value, enum store_family family, struct bytes key, record_fields *fields,
+                       const void *row)
 {
-    begin(value);
+    begin_value(value);
     struct codec codec = codec_writer(value);
     fields(&codec, (void *)row);
     record_seal(value, family, key);
 }
 
 /* Verifies a value and decodes its fields into ret. Bytes left over after the fields are ERR_CORRUPT. */
-static enum err decode(enum store_family family, struct bytes key, struct bytes value, record_fields *fields, void *ret)
+static enum err decode_row(enum store_family family, struct bytes key, struct bytes value, record_fields *fields,
+                           void *ret)
 {
     struct codec codec = {0};
 
@@ -88,17 +104,19 @@ static void identity_fields(struct codec *codec, void *row)
 
 void record_identity_encode(struct buf *value, struct bytes key, const struct store_identity *row)
 {
-    encode(value, STORE_DEFAULT, key, identity_fields, row);
+    encode_row(value, STORE_DEFAULT, key, identity_fields, row);
 }
 
 enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret)
 {
-    /* The format is the first field. So it is known even if the other fields of another format cannot be decoded. */
+    /* The format is the first field. So it is known even if the other fields of another format cannot be decoded. It
+     * is preset, so that a value that is rejected before any field is read keeps its own error. */
     ret->format = STORE_FORMAT;
-    enum err err = decode(STORE_DEFAULT, key, value, identity_fields, ret);
+    enum err err = decode_row(STORE_DEFAULT, key, value, identity_fields, ret);
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
 }
 
+/* The row that changes at each start of the node: the start counter (`boot`), then the nonces of the last starts. */
 static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -109,6 +127,7 @@ static void boot_fields(struct codec *codec, void *row)
     if (!codec_is_reading(codec))
         return;
 
+    /* When reading, the number of nonces follows from their total length. */
     codec_check(codec, starts.len % STORE_NONCE_BYTES == 0 && starts.len <= sizeof(identity->starts));
     if (codec->in.failed)
         return;
@@ -118,14 +137,15 @@ static void boot_fields(struct codec *codec, void *row)
 
 void record_boot_encode(struct buf *value, struct bytes key, const struct store_identity *identity)
 {
-    encode(value, STORE_DEFAULT, key, boot_fields, identity);
+    encode_row(value, STORE_DEFAULT, key, boot_fields, identity);
 }
 
 enum err record_boot_decode(struct bytes key, struct bytes value, struct store_identity *ret)
 {
-    return decode(STORE_DEFAULT, key, value, boot_fields, ret);
+    return decode_row(STORE_DEFAULT, key, value, boot_fields, ret);
 }
 
+/* The last start of another node that this node has seen. */
 static void peer_fields(struct codec *codec, void *row)
 {
     struct row_peer *peer = row;
@@ -135,15 +155,16 @@ static void peer_fields(struct codec *codec, void *row)
 
 void record_peer_encode(struct buf *value, struct bytes key, const struct row_peer *row)
 {
-    encode(value, STORE_DEFAULT, key, peer_fields, row);
+    encode_row(value, STORE_DEFAULT, key, peer_fields, row);
 }
 
 enum err record_peer_decode(struct bytes key, struct bytes value, struct row_peer *ret)
 {
-    return decode(STORE_DEFAULT, key, value, peer_fields, ret);
+    return decode_row(STORE_DEFAULT, key, value, peer_fields, ret);
 }
 
 /* ---- slots ------------------------------------------------------------------------------------ */
+/* The last Raft entry that a slot has applied, and the hash of the slot's state after it. */
 static void applied_fields(struct codec *codec, void *row)
 {
     struct row_applied *applied = row;
@@ -153,17 +174,17 @@ static void applied_fields(struct codec *codec, void *row)
 
 void record_applied_encode(struct buf *value, struct bytes key, const struct row_applied *row)
 {
-    encode(value, STORE_SLOTS, key, applied_fields, row);
+    encode_row(value, STORE_SLOTS, key, applied_fields, row);
 }
 
 enum err record_applied_decode(struct bytes key, struct bytes value, struct row_applied *ret)
 {
-    return decode(STORE_SLOTS, key, value, applied_fields, ret);
+    return decode_row(STORE_SLOTS, key, value, applied_fields, ret);
 }
 
 void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key, struct bytes opaque)
 {
-    begin(value);
+    begin_value(value);
     buf_append_bytes(value, opaque);
     record_seal(value, family, key);
 }
@@ -182,6 +203,7 @@ struct row_config {
     struct bytes config;
 };
 
+/* A Raft configuration, after the term of its entry. */
 static void config_fields(struct codec *codec, void *row)
 {
     struct row_config *config = row;
@@ -191,20 +213,21 @@ static void config_fields(struct codec *codec, void *row)
 
 void record_config_encode(struct buf *value, struct bytes key, uint64_t term, struct bytes config)
 {
-    encode(value, STORE_SLOTS, key, config_fields, &(struct row_config){term, config});
+    encode_row(value, STORE_SLOTS, key, config_fields, &(struct row_config){term, config});
 }
 
 enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *ret_term, struct bytes *ret_config)
 {
     struct row_config row = {0};
-    enum err err = decode(STORE_SLOTS, key, value, config_fields, &row);
+    enum err err = decode_row(STORE_SLOTS, key, value, config_fields, &row);
     *ret_term = row.term;
     *ret_config = row.config;
     return err;
 }
 
 /* ---- messages --------------------------------------------------------------------------------- */
-/* A message that was only imported with edits has the log index 0, and no excess. */
+/* The last edit of a message: its log index, and by how much edits have changed the message's size and hash
+ * (`excess`). A message that was edited only before it was imported has the log index 0, and no excess. */
 static void edit_fields(struct codec *codec, void *row)
 {
     struct row_edit *edit = row;
@@ -215,14 +238,14 @@ static void edit_fields(struct codec *codec, void *row)
 
 void record_edit_encode(struct buf *value, struct bytes key, const struct row_edit *row)
 {
-    encode(value, STORE_INDEXES, key, edit_fields, row);
+    encode_row(value, STORE_INDEXES, key, edit_fields, row);
 }
 
 enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edit *ret)
 {
-    enum err err = decode(STORE_INDEXES, key, value, edit_fields, ret);
+    enum err err = decode_row(STORE_INDEXES, key, value, edit_fields, ret);
 
-    /* The index lists only messages that were edited here, and these have a log index. */
+    /* The index of edits lists only messages that were edited in this cluster, and these have a log index. */
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 
@@ -241,17 +264,18 @@ void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, c
 {
     struct row_message stored = *row;
     stored.message_id ^= message_id_of(slot, 0, 0); /* clears the slot bits, which the key already has */
-    encode(value, STORE_MESSAGES, key, message_row_fields, &stored);
+    encode_row(value, STORE_MESSAGES, key, message_row_fields, &stored);
 }
 
 enum err record_message_decode(struct bytes key, struct bytes value, struct row_message *ret)
 {
     *ret = (struct row_message){0};
-    enum err err = decode(STORE_MESSAGES, key, value, message_row_fields, ret);
+    enum err err = decode_row(STORE_MESSAGES, key, value, message_row_fields, ret);
     if (err != OK)
         return err;
 
-    /* Put back the slot bits that record_message_encode has cleared. */
+    /* Put back the slot bits of the message id, which record_message_encode has cleared. The key begins with the
+     * be16 slot. */
     if (key.len < 2)
         return ERR_CORRUPT;
     ret->message_id ^= message_id_of((uint32_t)key.data[0] << 8 | key.data[1], 0, 0);
@@ -276,23 +300,24 @@ static void channel_fields(struct codec *codec, void *row)
 
 void record_channel_encode(struct buf *value, struct bytes key, const struct row_channel *row)
 {
-    encode(value, STORE_CHANNELS, key, channel_fields, row);
+    encode_row(value, STORE_CHANNELS, key, channel_fields, row);
 }
 
 enum err record_channel_decode(struct bytes key, struct bytes value, struct row_channel *ret)
 {
-    return decode(STORE_CHANNELS, key, value, channel_fields, ret);
+    return decode_row(STORE_CHANNELS, key, value, channel_fields, ret);
 }
 
 /* ---- deleted ---------------------------------------------------------------------------------- */
-/* The value stores only the length of the range; its start is in the key. */
+/* The value stores only the length of the range. Its start is in the key, so a decoder must set deleted->start
+ * first. */
 static void deleted_fields(struct codec *codec, void *row)
 {
     struct row_deleted *deleted = row;
-    uint64_t more = deleted->end - deleted->start;
-    CODEC_NUMBERS(codec, &more);
-    codec_check(codec, more <= UINT64_MAX - deleted->start);
-    deleted->end = deleted->start + more;
+    uint64_t length_minus_one = deleted->end - deleted->start;
+    CODEC_NUMBERS(codec, &length_minus_one);
+    codec_check(codec, length_minus_one <= UINT64_MAX - deleted->start);
+    deleted->end = deleted->start + length_minus_one;
 
     totals_fields(codec, &deleted->before_start);
     totals_fields(codec, &deleted->at_end);
@@ -301,8 +326,10 @@ static void deleted_fields(struct codec *codec, void *row)
 void record_deleted_encode(struct buf *value, struct bytes key, const struct row_deleted *row)
 {
     assert(row->start <= row->end);
+
+    /* Encode a copy, because deleted_fields assigns to the row in both directions. */
     struct row_deleted stored = *row;
-    encode(value, STORE_DELETED, key, deleted_fields, &stored);
+    encode_row(value, STORE_DELETED, key, deleted_fields, &stored);
 }
 
 enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_deleted *ret)
@@ -311,8 +338,10 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
     struct channel channel;
     uint32_t slot;
 
+    /* deleted_fields needs the start, which is in the key. A malformed key is reported after the errors of the
+     * value. */
     bool has_start = key_channel_seq_parse(key, &slot, &channel, &row.start);
-    enum err err = decode(STORE_DELETED, key, value, deleted_fields, &row);
+    enum err err = decode_row(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
         return err;
 
@@ -327,15 +356,15 @@ struct delete_record {
     struct buf *ranges;
 };
 
-/* Encodes or decodes a range as two numbers: its distance from `before`, the end of the previous range, and its
+/* Encodes or decodes a range as two numbers: its distance from the end of the previous range, and its
  * length minus one. */
-static void range_fields(struct codec *codec, struct range *range, uint64_t before)
+static void range_fields(struct codec *codec, struct range *range, uint64_t previous_end)
 {
-    uint64_t gap = range->start - before, more = range->end - range->start;
-    CODEC_NUMBERS(codec, &gap, &more);
-    codec_check(codec, gap <= UINT64_MAX - before && more <= UINT64_MAX - before - gap);
+    uint64_t gap = range->start - previous_end, length_minus_one = range->end - range->start;
+    CODEC_NUMBERS(codec, &gap, &length_minus_one);
+    codec_check(codec, gap <= UINT64_MAX - previous_end && length_minus_one <= UINT64_MAX - previous_end - gap);
     if (codec_is_reading(codec))
-        *range = (struct range){before + gap, before + gap + more};
+        *range = (struct range){previous_end + gap, previous_end + gap + length_minus_one};
 }
 
 static void delete_record_fields(struct codec *codec, void *arg)
@@ -346,7 +375,7 @@ static void delete_record_fields(struct codec *codec, void *arg)
     codec_u8(codec, &row->channel.type, UINT8_MAX);
     codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
 
-    /* The record of a forgotten channel has a trace in place of the name. */
+    /* The record of a forgotten channel, whose name was removed, identifies it by a trace instead. */
     if (row->channel.id.len == 0)
         codec_trace(codec, &row->trace);
 
@@ -367,14 +396,14 @@ static void delete_record_fields(struct codec *codec, void *arg)
 
 void record_delete_record_encode(struct buf *value, struct bytes key, const struct row_delete_record *row)
 {
-    encode(value, STORE_DELETE_LOG, key, delete_record_fields, &(struct delete_record){.row = *row});
+    encode_row(value, STORE_DELETE_LOG, key, delete_record_fields, &(struct delete_record){.row = *row});
 }
 
 enum err record_delete_record_decode(struct bytes key, struct bytes value, struct buf *ranges,
                                      struct row_delete_record *ret)
 {
     struct delete_record record = {.ranges = ranges};
-    enum err err = decode(STORE_DELETE_LOG, key, value, delete_record_fields, &record);
+    enum err err = decode_row(STORE_DELETE_LOG, key, value, delete_record_fields, &record);
     if (err != OK)
         return err;
     *ret = record.row;
@@ -391,15 +420,16 @@ static void dedup_fields(struct codec *codec, void *row)
 
 void record_dedup_encode(struct buf *value, struct bytes key, const struct row_dedup *row)
 {
-    encode(value, STORE_DEDUP, key, dedup_fields, row);
+    encode_row(value, STORE_DEDUP, key, dedup_fields, row);
 }
 
 enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_dedup *ret)
 {
-    return decode(STORE_DEDUP, key, value, dedup_fields, ret);
+    return decode_row(STORE_DEDUP, key, value, dedup_fields, ret);
 }
 
 /* ---- users ------------------------------------------------------------------------------------ */
+/* The row that says that a user has written in a channel. It is *idle* while the user has no message left there. */
 static void user_channel_fields(struct codec *codec, void *row)
 {
     struct row_user_channel *channel = row;
@@ -422,14 +452,15 @@ static void user_channel_fields(struct codec *codec, void *row)
 
 void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row)
 {
-    encode(value, STORE_USERS, key, user_channel_fields, row);
+    encode_row(value, STORE_USERS, key, user_channel_fields, row);
 }
 
 enum err record_user_channel_decode(struct bytes key, struct bytes value, struct row_user_channel *ret)
 {
-    return decode(STORE_USERS, key, value, user_channel_fields, ret);
+    return decode_row(STORE_USERS, key, value, user_channel_fields, ret);
 }
 
+/* The row that says by when all nodes had purged a slot's deletes. Its scope and its purged index are in the key. */
 static void proof_fields(struct codec *codec, void *row)
 {
     struct row_proof *proof = row;
@@ -439,13 +470,13 @@ static void proof_fields(struct codec *codec, void *row)
 
 void record_proof_encode(struct buf *value, struct bytes key, const struct row_proof *row)
 {
-    encode(value, STORE_USERS, key, proof_fields, row);
+    encode_row(value, STORE_USERS, key, proof_fields, row);
 }
 
 enum err record_proof_decode(struct bytes key, struct bytes value, struct row_proof *ret)
 {
     *ret = (struct row_proof){0};
-    enum err err = decode(STORE_USERS, key, value, proof_fields, ret);
+    enum err err = decode_row(STORE_USERS, key, value, proof_fields, ret);
     if (err != OK)
         return err;
     return key_proof_parse(key, &ret->scope, &ret->purged) ? OK : ERR_CORRUPT;
@@ -483,23 +514,24 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_bool(codec, &job->lists_user_channels);
     codec_block(codec, &job->user_channels, JOB_USER_CHANNELS_MAX * sizeof(uint64_t));
 
+    /* When reading, check that the three lists consist of whole 8-byte numbers, and that the job is valid. */
     codec_check(codec, job->user_channels.len % sizeof(uint64_t) == 0);
     codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
-    codec_check(codec, !delete_is_edit(&job->origin)); /* its deletes have this origin */
-    /* The name of each user is a part of a key. A job that blocks has one user. */
+    codec_check(codec, !delete_is_edit(&job->origin)); /* a job passes its origin to its deletes, which are no edits */
+    /* The name of each user becomes a part of a key, so its length is limited. A job that blocks has only one user. */
     codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }
 
 void record_delete_job_encode(struct buf *value, struct bytes key, const struct row_delete_job *row)
 {
-    encode(value, STORE_USERS, key, delete_job_fields, row);
+    encode_row(value, STORE_USERS, key, delete_job_fields, row);
 }
 
 enum err record_delete_job_decode(struct bytes key, struct bytes value, struct row_delete_job *ret)
 {
     struct row_delete_job row = {0};
-    enum err err = decode(STORE_USERS, key, value, delete_job_fields, &row);
+    enum err err = decode_row(STORE_USERS, key, value, delete_job_fields, &row);
     if (err != OK)
         return err;
     *ret = row;

@@ -30,6 +30,7 @@ MUST_USE enum err record_peer_decode(struct bytes key, struct bytes value, struc
 
 void record_applied_encode(struct buf *value, struct bytes key, const struct row_applied *row);
 MUST_USE enum err record_applied_decode(struct bytes key, struct bytes value, struct row_applied *ret);
+/* An opaque value is bytes that the store does not interpret. It gets the version and the checksum like any other. */
 void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key, struct bytes opaque);
 MUST_USE enum err record_opaque_decode(enum store_family family, struct bytes key, struct bytes value,
                                        struct bytes *ret);

@@ -8,7 +8,21 @@
  * write-ahead log, which makes it atomic across both (rocks_wal.c).
  *
  * These features must not be used: DeleteFilesInRange (deleted keys can return), WriteBatchWithIndex (ignores range
- * deletes), merge, ingestion, insert hints. */
+ * deletes), merge, ingestion, insert hints.
+ *
+ * Terms:
+ * - The static rocks_* functions implement the members of struct engine_ops with the same names, which engine.h
+ *   describes.
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - A *table* is one of RocksDB's data files.
+ * - A *flush* writes the rows in memory to a new table.
+ * - A *compaction* merges tables, and drops removed rows.
+ * - The *block cache* keeps parts of tables in memory.
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - The *promise file* records what the node has acknowledged (promise.c).
+ * - A thread that *must not wait* (store_forbid_waiting) reads only the block cache while the disk is slow.
+ * - The file `damage` exists once a damaged table was found, and keeps compactions off. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -37,7 +51,7 @@ struct rocks_iter {
 };
 
 /* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
-static const char *text(struct bytes bytes)
+static const char *chars_of_bytes(struct bytes bytes)
 {
     return (const char *)bytes.data;
 }
@@ -47,7 +61,7 @@ enum { SAMPLE_EVERY = 61 };
 
 /* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
  * to a fifth of the time of adding a row. */
-static void count_nothing(void)
+static void disable_perf_counters(void)
 {
     static _Thread_local bool is_set;
     if (!is_set) {
@@ -63,8 +77,9 @@ struct sample {
     bool is_sampled, is_timed;
 };
 
-/* Enables RocksDB's performance counters for the next read, if it is one lookup in SAMPLE_EVERY or if rocks_wait.c
- * wants to time it. */
+/* Call it before a read, and sample_end after it. Enables RocksDB's performance counters for that read if the read
+ * is sampled for the hit rate of the cache, or if rocks_wait.c wants to time it. One lookup in SAMPLE_EVERY is
+ * sampled. is_lookup: the read is a get or a seek, not a step to an adjacent row. */
 static struct sample sample_begin(bool is_lookup)
 {
     static _Thread_local unsigned lookups;
@@ -82,7 +97,8 @@ static struct sample sample_begin(bool is_lookup)
     return sample;
 }
 
-/* Disables the counters again, and passes on what they have counted. A sampled read stands for SAMPLE_EVERY reads. */
+/* Ends what sample_begin has begun: disables the counters, and reports the blocks that the read took from files and
+ * from the cache. A sampled read stands for SAMPLE_EVERY reads. */
 static void sample_end(struct rocks *rocks, struct sample sample)
 {
     if (sample.counters == NULL)
@@ -111,11 +127,12 @@ void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key
     ret->len = 1 + key.len;
 }
 
-static const char *chars(const struct rocks_key *key)
+static const char *chars_of_key(const struct rocks_key *key)
 {
     return (const char *)key->data;
 }
 
+/* Returns the handle of the column family that has the rows of `family`. */
 static rocksdb_column_family_handle_t *handle_of(struct engine *engine, enum store_family family)
 {
     return rocks_of(engine)->handles[rocks_column_family_of(family)];
@@ -156,14 +173,16 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
 
 enum err rocks_found_damage(struct rocks *rocks, const char *error)
 {
+    /* If the file `damage` cannot be written, store_poll reports a failure. */
     if (!mark_damaged(rocks, error))
-        atomic_store(&rocks->damage_failed, true);
+        atomic_store(&rocks->has_background_failure, true);
     return ERR_CORRUPT;
 }
 
 enum err rocks_read_error(struct rocks *rocks, char *error)
 {
-    /* These two mean that the read would need a file; see only_cached. */
+    /* These two errors mean that a read which was restricted to the block cache (restrict_to_cache) would need a
+     * file. */
     if (begins_with(error, "Result incomplete") || begins_with(error, "Operation timed out")) {
         rocksdb_free(error);
         return engine_would_wait();
@@ -177,7 +196,7 @@ enum err rocks_read_error(struct rocks *rocks, char *error)
 /* Converts and frees the error of a write. After a compaction has met a damaged table, every write fails with that
  * error. Reopening helps (ERR_REOPEN), because the file `damage` then disables compactions. If the database was
  * already opened that way, reopening cannot help, and the result is ERR_DISK_FAILED. */
-static enum err write_error(struct rocks *rocks, char *error, struct why *why)
+static enum err convert_write_error(struct rocks *rocks, char *error, struct why *why)
 {
     bool can_reopen = false;
     if (is_corruption(error)) {
@@ -191,7 +210,7 @@ static enum err write_error(struct rocks *rocks, char *error, struct why *why)
 }
 
 /* Converts and frees the error of opening the database at `path`. RocksDB gives only a text, so this searches it. */
-static enum err open_error(char *error, const char *path, struct why *why)
+static enum err convert_open_error(char *error, const char *path, struct why *why)
 {
     enum err err = ERR_DISK_FAILED;
     if (strstr(error, "lock hold by current process") != NULL || strstr(error, "While lock file") != NULL)
@@ -215,7 +234,8 @@ static enum err open_error(char *error, const char *path, struct why *why)
 }
 
 /* ---- batches ------------------------------------------------------------------------------------ */
-static rocksdb_writebatch_t *rows_of(struct engine_batch *batch)
+/* An engine_batch is RocksDB's write batch under another type name. */
+static rocksdb_writebatch_t *writebatch_of(struct engine_batch *batch)
 {
     return (rocksdb_writebatch_t *)(void *)batch;
 }
@@ -228,28 +248,30 @@ static struct engine_batch *rocks_batch_new(struct engine *engine)
 
 static void rocks_batch_free(struct engine_batch *batch)
 {
-    rocksdb_writebatch_destroy(rows_of(batch));
+    rocksdb_writebatch_destroy(writebatch_of(batch));
 }
 
 static void rocks_batch_clear(struct engine_batch *batch)
 {
-    rocksdb_writebatch_clear(rows_of(batch));
+    rocksdb_writebatch_clear(writebatch_of(batch));
 }
 
 static void rocks_batch_put(struct engine *engine, struct engine_batch *batch, enum store_family family,
                             struct bytes key, struct bytes value)
 {
-    struct rocks_key at;
-    rocks_key(&at, family, key);
-    rocksdb_writebatch_put_cf(rows_of(batch), handle_of(engine, family), chars(&at), at.len, text(value), value.len);
+    struct rocks_key full_key;
+    rocks_key(&full_key, family, key);
+    rocksdb_writebatch_put_cf(writebatch_of(batch), handle_of(engine, family), chars_of_key(&full_key), full_key.len,
+                              chars_of_bytes(value), value.len);
 }
 
 static void rocks_batch_delete(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                struct bytes key)
 {
-    struct rocks_key at;
-    rocks_key(&at, family, key);
-    rocksdb_writebatch_delete_cf(rows_of(batch), handle_of(engine, family), chars(&at), at.len);
+    struct rocks_key full_key;
+    rocks_key(&full_key, family, key);
+    rocksdb_writebatch_delete_cf(writebatch_of(batch), handle_of(engine, family), chars_of_key(&full_key),
+                                 full_key.len);
 }
 
 static void rocks_batch_delete_range(struct engine *engine, struct engine_batch *batch, enum store_family family,
@@ -258,8 +280,8 @@ static void rocks_batch_delete_range(struct engine *engine, struct engine_batch 
     struct rocks_key from, to;
     rocks_key(&from, family, start);
     rocks_key(&to, family, end);
-    rocksdb_writebatch_delete_range_cf(rows_of(batch), handle_of(engine, family), chars(&from), from.len, chars(&to),
-                                       to.len);
+    rocksdb_writebatch_delete_range_cf(writebatch_of(batch), handle_of(engine, family), chars_of_key(&from), from.len,
+                                       chars_of_key(&to), to.len);
 }
 
 /* Returns the error of the write that has failed, or OK if none has.
@@ -273,7 +295,8 @@ static enum err check_no_failed_write(const struct rocks *rocks, struct why *why
     return why_set(why, rocks->write_failure.err, "%s", rocks->write_failure.text);
 }
 
-/* Gives the batch the next number, and writes it. The caller holds write_lock. */
+/* Gives the batch the next number, and writes it. The numbers let a start detect lost batches (rocks_wal.c). A
+ * failure is saved in `rocks`, for check_no_failed_write. The caller holds write_lock. */
 static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync)
 {
     char *error = NULL;
@@ -283,7 +306,7 @@ static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bo
     rocksdb_write(rocks->db, rocks->write_options, rows, &error);
 
     if (error != NULL) {
-        (void)write_error(rocks, error, &rocks->write_failure);
+        (void)convert_write_error(rocks, error, &rocks->write_failure);
         atomic_store(&rocks->has_failed_write, true);
     } else if (sync) {
         atomic_store(&rocks->engine.synced_batch, number);
@@ -294,14 +317,15 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
 {
     struct rocks *rocks = rocks_of(engine);
     size_t bytes;
-    count_nothing();
+    disable_perf_counters();
 
-    (void)rocksdb_writebatch_data(rows_of(batch), &bytes);
+    /* Count the written bytes, from which rocks_levels.c chooses the sizes of tables. */
+    (void)rocksdb_writebatch_data(writebatch_of(batch), &bytes);
     atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
 
     mutex_lock(&rocks->write_lock);
     if (!atomic_load(&rocks->has_failed_write))
-        write_next_batch(rocks, rows_of(batch), sync);
+        write_next_batch(rocks, writebatch_of(batch), sync);
     enum err err = check_no_failed_write(rocks, why);
     mutex_unlock(&rocks->write_lock);
     return err;
@@ -314,6 +338,7 @@ static struct engine_snapshot *rocks_snapshot_new(struct engine *engine)
     return (struct engine_snapshot *)(uintptr_t)snapshot;
 }
 
+/* An engine_snapshot is RocksDB's snapshot under another type name. */
 static const rocksdb_snapshot_t *snapshot_of(const struct engine_snapshot *snapshot)
 {
     return (const rocksdb_snapshot_t *)(const void *)snapshot;
@@ -343,7 +368,7 @@ rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snap
 /* Restricts reads with these options to the block cache. The read tier alone is not enough: before version 9.4,
  * RocksDB ignores it for index blocks. RocksDB does obey the deadline for them, so a deadline in the past prevents
  * those reads. */
-static rocksdb_readoptions_t *only_cached(rocksdb_readoptions_t *options)
+static rocksdb_readoptions_t *restrict_to_cache(rocksdb_readoptions_t *options)
 {
     enum { BLOCK_CACHE_TIER = 1, LONG_AGO_US = 1 };
     rocksdb_readoptions_set_read_tier(options, BLOCK_CACHE_TIER);
@@ -356,28 +381,32 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
 {
     struct rocks *rocks = rocks_of(engine);
 
-    /* Most reads share rocks->newest. A snapshot, or a restriction to the cache, needs options of its own. */
-    rocksdb_readoptions_t *own = NULL;
+    /* Most reads share the options in rocks->newest. A snapshot, or a restriction to the cache, needs options of its
+     * own. */
+    rocksdb_readoptions_t *special_options = NULL;
     if (rocks_avoids_files(rocks))
-        own = only_cached(read_options_new(snapshot));
+        special_options = restrict_to_cache(read_options_new(snapshot));
     else if (snapshot != NULL)
-        own = read_options_new(snapshot);
+        special_options = read_options_new(snapshot);
 
-    struct rocks_key at;
+    struct rocks_key full_key;
     char *error = NULL;
-    count_nothing();
-    rocks_key(&at, family, key);
+    disable_perf_counters();
+    rocks_key(&full_key, family, key);
 
-    struct sample sample = sample_begin(true);
+    /* Three observers surround the read: the sample of the cache statistics, the count by which other threads see a
+     * read that hangs (store_count_reads), and the timer that detects a slow disk. */
+    struct sample sample = sample_begin(/* is_lookup */ true);
     engine_begin_read();
-    rocksdb_pinnableslice_t *found = rocksdb_get_pinned_cf(rocks->db, own != NULL ? own : rocks->newest,
-                                                           handle_of(engine, family), chars(&at), at.len, &error);
+    rocksdb_pinnableslice_t *found =
+        rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->newest,
+                              handle_of(engine, family), chars_of_key(&full_key), full_key.len, &error);
     sample_end(rocks, sample);
     engine_note_read();
     rocks_time_reads();
 
-    if (own != NULL)
-        rocksdb_readoptions_destroy(own);
+    if (special_options != NULL)
+        rocksdb_readoptions_destroy(special_options);
     if (error != NULL)
         return rocks_read_error(rocks, error);
     if (found == NULL)
@@ -396,14 +425,14 @@ static struct rocks_iter *iter_of(struct engine_iter *iter)
     return CONTAINER_OF(iter, struct rocks_iter, iter);
 }
 
-/* Returns read options with the iterator's bounds. They point into `it`. */
+/* Returns read options with the iterator's bounds. The options point into `it`, so they must not outlive it. */
 static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, const struct engine_snapshot *snapshot,
                                                bool is_scan)
 {
     rocksdb_readoptions_t *options = rocks_scan_options_new(snapshot);
     rocksdb_readoptions_set_fill_cache(options, !is_scan);
-    rocksdb_readoptions_set_iterate_lower_bound(options, chars(&it->lower), it->lower.len);
-    rocksdb_readoptions_set_iterate_upper_bound(options, chars(&it->upper), it->upper.len);
+    rocksdb_readoptions_set_iterate_lower_bound(options, chars_of_key(&it->lower), it->lower.len);
+    rocksdb_readoptions_set_iterate_upper_bound(options, chars_of_key(&it->upper), it->upper.len);
     return options;
 }
 
@@ -413,7 +442,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
 {
     struct rocks *rocks = rocks_of(engine);
     struct rocks_iter *it = alloc(sizeof(*it));
-    count_nothing();
+    disable_perf_counters();
 
     it->iter = (struct engine_iter){0};
     it->err = OK;
@@ -425,14 +454,17 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->options = iter_options_new(it, snapshot, is_scan);
     it->rows = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
+    /* If this thread must avoid files, a second iterator that reads only the cache tries each move first
+     * (iter_move). */
     it->cache_probe = NULL;
     if (rocks_avoids_files(rocks)) {
-        it->cache_probe_options = only_cached(iter_options_new(it, snapshot, is_scan));
+        it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));
         it->cache_probe = rocksdb_create_iterator_cf(rocks->db, it->cache_probe_options, handle_of(engine, family));
     }
     return &it->iter;
 }
 
+/* Returns the status of `rows`, which is one of the two RocksDB iterators of `it`. */
 static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows)
 {
     char *error = NULL;
@@ -440,15 +472,15 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
     return error == NULL ? OK : rocks_read_error(it->rocks, error);
 }
 
-/* Copies the position of RocksDB's iterator to it->iter. If there is no row, it fetches the status, because an error
- * looks like the end of the rows. */
-static void settle(struct rocks_iter *it)
+/* Copies the key and value at RocksDB's iterator to it->iter. If there is no row, it fetches the status, because an
+ * error looks like the end of the rows. */
+static void copy_position(struct rocks_iter *it)
 {
     it->iter.valid = it->err == OK && rocksdb_iter_valid(it->rows);
     if (it->iter.valid) {
         size_t len;
         const char *data = rocksdb_iter_key(it->rows, &len);
-        it->iter.key = bytes_of(data + 1, len - 1);
+        it->iter.key = bytes_of(data + 1, len - 1); /* without the byte of the family */
         data = rocksdb_iter_value(it->rows, &len);
         it->iter.value = bytes_of(data, len);
     } else if (it->err == OK) {
@@ -464,13 +496,13 @@ static bool is_step(enum move move)
     return move == MOVE_NEXT || move == MOVE_PREV;
 }
 
-/* Makes one move of a RocksDB iterator. `at` is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
-static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *at)
+/* Makes one move of a RocksDB iterator. full_key is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
+static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *full_key)
 {
     if (move == MOVE_SEEK)
-        rocksdb_iter_seek(rows, chars(at), at->len);
+        rocksdb_iter_seek(rows, chars_of_key(full_key), full_key->len);
     else if (move == MOVE_SEEK_BEFORE)
-        rocksdb_iter_seek_for_prev(rows, chars(at), at->len);
+        rocksdb_iter_seek_for_prev(rows, chars_of_key(full_key), full_key->len);
     else if (move == MOVE_FIRST)
         rocksdb_iter_seek_to_first(rows);
     else if (move == MOVE_LAST)
@@ -488,7 +520,7 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
  * would make the scan of a page of messages a tenth slower. */
 static void time_move(struct rocks_iter *it, enum move move)
 {
-    enum { TIMED_BYTES = 4096, ROW_BYTES = 128 };
+    enum { TIMED_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
     if (is_step(move) && it->iter.valid)
         it->untimed_bytes += it->iter.value.len + ROW_BYTES;
     else
@@ -500,46 +532,48 @@ static void time_move(struct rocks_iter *it, enum move move)
     }
 }
 
-/* Moves the iterator. On a thread that must not wait, a move that needs a slow file ends it with ERR_WOULD_WAIT
- * instead. */
-static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *at)
+/* Moves the iterator. On a thread that must not wait, a move that needs a slow file ends the iteration with
+ * ERR_WOULD_WAIT instead. */
+static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *full_key)
 {
     struct rocks_iter *it = iter_of(iter);
+
+    /* Try the move in the cache first. If it succeeds there, the real move needs no file either. */
     if (it->err == OK && it->cache_probe != NULL) {
-        move_rows(it->cache_probe, move, at);
+        move_rows(it->cache_probe, move, full_key);
         it->err = iter_error(it, it->cache_probe);
     } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
         it->err = engine_would_wait(); /* file reads have become slow since the iterator was opened */
     }
 
     if (it->err == OK) {
-        struct sample sample = sample_begin(!is_step(move));
+        struct sample sample = sample_begin(/* is_lookup */ !is_step(move));
         engine_begin_read();
-        move_rows(it->rows, move, at);
+        move_rows(it->rows, move, full_key);
         sample_end(it->rocks, sample);
         engine_note_read();
     }
 
-    settle(it);
+    copy_position(it);
     time_move(it, move);
 }
 
 static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
 {
-    struct rocks_key at;
+    struct rocks_key full_key;
 
-    /* The first byte of a bound is the family. */
-    rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
-    iter_move(iter, MOVE_SEEK, &at);
+    /* RocksDB's key begins with the family. Take it from the first byte of the iterator's lower bound. */
+    rocks_key(&full_key, (enum store_family)iter_of(iter)->lower.data[0], key);
+    iter_move(iter, MOVE_SEEK, &full_key);
 }
 
 static void rocks_iter_seek_before(struct engine_iter *iter, struct bytes key)
 {
-    struct rocks_key at;
+    struct rocks_key full_key;
 
-    /* The first byte of a bound is the family. */
-    rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
-    iter_move(iter, MOVE_SEEK_BEFORE, &at);
+    /* RocksDB's key begins with the family. Take it from the first byte of the iterator's lower bound. */
+    rocks_key(&full_key, (enum store_family)iter_of(iter)->lower.data[0], key);
+    iter_move(iter, MOVE_SEEK_BEFORE, &full_key);
 }
 
 static void rocks_iter_first(struct engine_iter *iter)
@@ -565,7 +599,9 @@ static void rocks_iter_prev(struct engine_iter *iter)
 static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
-    settle(it);
+
+    /* Fetch RocksDB's status, and time the last steps if time_move has not done so. */
+    copy_position(it);
     enum err err = it->err;
     if (it->untimed_bytes > 0)
         rocks_time_reads();
@@ -583,11 +619,11 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 /* ---- maintenance -------------------------------------------------------------------------------- */
 /* Sets the capacity of the block cache: its configured size minus the memory of open tables and of the Raft log's
  * index, but at least half of the configured size. */
-static void size_cache(struct rocks *rocks)
+static void set_cache_capacity(struct rocks *rocks)
 {
-    uint64_t outside =
+    uint64_t other_bytes =
         rocks_property_sum(rocks, "rocksdb.estimate-table-readers-mem") + atomic_load(&rocks->engine.index_bytes);
-    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(outside, rocks->cache_bytes / 2));
+    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(other_bytes, rocks->cache_bytes / 2));
 }
 
 static enum err flush_column_family(struct rocks *rocks, enum rocks_column_family cf, bool wait, struct why *why)
@@ -598,7 +634,7 @@ static enum err flush_column_family(struct rocks *rocks, enum rocks_column_famil
 
     rocksdb_flush_cf(rocks->db, options, rocks->handles[cf], &error);
     rocksdb_flushoptions_destroy(options);
-    return error == NULL ? OK : write_error(rocks, error, why);
+    return error == NULL ? OK : convert_write_error(rocks, error, why);
 }
 
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
@@ -612,10 +648,11 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 
     rocks_switch_compactions(rocks); /* a new table can trigger a compaction, so recheck the free space */
     rocks_levels_follow_writes(rocks);
-    size_cache(rocks);
+    set_cache_capacity(rocks);
 
-    /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because it
-     * is quick, so few batches come between the two flushes. */
+    /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because
+     * it is quick, so few batches come between the two flushes. The failpoints are meant for the real database, not
+     * for the scratch database of rocks_selftest.c. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
@@ -680,7 +717,7 @@ static void family_keys(enum store_family family, struct rocks_key *ret_start, s
 
 uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end)
 {
-    const char *const from = text(start), *const to = text(end);
+    const char *const from = chars_of_bytes(start), *const to = chars_of_bytes(end);
     uint64_t bytes = 0;
     char *error = NULL;
     rocksdb_approximate_sizes_cf(rocks->db, rocks->handles[cf], 1, &from, &start.len, &to, &end.len, &bytes, &error);
@@ -742,9 +779,10 @@ static void rocks_forget_cached(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
     rocksdb_cache_set_capacity(rocks->options.cache, 0);
-    size_cache(rocks);
+    set_cache_capacity(rocks);
 }
 
+/* Fills in the metrics that the engine knows. Those that need a look at each file are set only with visits_files. */
 static void rocks_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -759,8 +797,8 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
 
     /* A failed write counts too, and so does a failure to write the file `damage`, so that store_poll reports them. */
-    ret->background_errors =
-        rocks_background_errors(rocks) + atomic_load(&rocks->damage_failed) + atomic_load(&rocks->has_failed_write);
+    ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->has_background_failure) +
+                             atomic_load(&rocks->has_failed_write);
 
     ret->block_cache_bytes = rocksdb_cache_get_usage(rocks->options.cache);
     ret->block_cache_limit_bytes = rocks->cache_bytes;
@@ -779,6 +817,7 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     }
 }
 
+/* Returns the interface to the files of the Raft log, in the subdirectory `log`. The caller owns it. */
 static struct raftlog_files *rocks_log_files(struct engine *engine)
 {
     char *path = store_path_in(rocks_of(engine)->dir, "log");
@@ -805,6 +844,7 @@ static void close_promise(struct rocks *rocks)
     rocks->promise_fd = -1;
 }
 
+/* Appends the contents of the promise file to `ret`. Unless the store is read-only, also opens the file for writing. */
 static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -836,23 +876,24 @@ static bool rocks_has_database(struct engine *engine)
     return is_there;
 }
 
+/* Opens RocksDB with both column families, and sets rocks->db and rocks->handles. */
 static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
 {
     char *error = NULL;
-    const rocksdb_options_t *const *of_each = (const rocksdb_options_t *const *)rocks->options.column_families;
+    const rocksdb_options_t *const *cf_options = (const rocksdb_options_t *const *)rocks->options.column_families;
 
     if (read_only)
-        rocks->db =
-            rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
-                                                       rocks_column_family_names, of_each, rocks->handles, 0, &error);
+        rocks->db = rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
+                                                               rocks_column_family_names, cf_options, rocks->handles,
+                                                               /* error_if_wal_file_exists */ 0, &error);
     else
         rocks->db = rocksdb_open_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
-                                                 rocks_column_family_names, of_each, rocks->handles, &error);
+                                                 rocks_column_family_names, cf_options, rocks->handles, &error);
 
     if (error == NULL)
         return OK;
     rocks->db = NULL;
-    return open_error(error, rocks->path, why);
+    return convert_open_error(error, rocks->path, why);
 }
 
 static void close_db(struct rocks *rocks)
@@ -865,8 +906,9 @@ static void close_db(struct rocks *rocks)
     rocks->db = NULL;
 }
 
-/* RocksDB reads past a gap in the write-ahead log, which gives a state that never existed. If that has happened, opens
- * the database again, read-only, with only the part of the log before the gap. */
+/* Called after a read-only open. If batches are missing from the middle of the write-ahead log, RocksDB reads past
+ * that gap, which gives a state that never existed. In that case, this opens the database again with only the part
+ * of the log before the gap. The files do not change. */
 static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
 {
     uint64_t last_before_gap;
@@ -879,12 +921,13 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
     if (err != OK)
         return err;
 
-    /* RocksDB reads the whole log into memory, so the preview is not needed afterwards. */
+    /* The preview is a temporary directory that shows the log as if it ended at the gap. RocksDB reads the whole log
+     * into memory, so the preview is not needed afterwards. */
     struct rocks_wal_preview preview;
     err = rocks_preview_cut(&rocks->gap_cut, &preview, why);
     if (err == OK) {
         rocksdb_options_set_wal_dir(rocks->options.db, preview.dir);
-        err = open_db(rocks, true, why);
+        err = open_db(rocks, /* read_only */ true, why);
     }
     enum err removed = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
     if (err == ERR_IO || err == ERR_DISK_FAILED)
@@ -892,19 +935,24 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
     return err == OK ? removed : err;
 }
 
-/* Tests the purge before compactions are switched on: the test would wait for them, because all databases of a process
- * share their threads. On a full disk the test is left to the first purge, because the node must still start. */
+/* Runs the self-test of the purge (rocks_selftest.c). Call it before compactions are switched on: the test would
+ * wait for them, because all databases of a process share their threads. On a full disk the test is left to the
+ * first purge, because the node must still start. */
 static enum err test_purge_at_start(struct rocks *rocks, struct why *why)
 {
     enum err err = rocks_test_purge(rocks, why);
     return err == ERR_DISK_FULL ? OK : err;
 }
 
+/* Opens or creates the database. If it is writable, this also tests the purge if asked to, and starts the thread
+ * that watches the free space. After an error, rocks_close frees what was set up. */
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     rocks->cache_bytes = options->block_cache_bytes;
     rocks->is_read_only = options->read_only;
+
+    /* The self-test of the purge opens its scratch database with the same sizes. */
     rocks->scratch_options = (struct store_options){.block_cache_bytes = options->block_cache_bytes,
                                                     .memtable_bytes = options->memtable_bytes,
                                                     .max_background_jobs = options->max_background_jobs};
@@ -912,10 +960,10 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
 
     /* The file `damage` keeps compactions off after a restart. */
-    char *mark = store_path_in(rocks->dir, "damage");
-    rocks->has_damage_file = rocks->was_damaged = file_is_there(mark);
+    char *damage_path = store_path_in(rocks->dir, "damage");
+    rocks->has_damage_file = rocks->was_damaged = file_is_there(damage_path);
     atomic_store(&rocks->is_damaged, rocks->was_damaged);
-    free(mark);
+    free(damage_path);
 
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
@@ -934,9 +982,9 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err != OK)
         return err;
 
-    size_cache(rocks);
+    set_cache_capacity(rocks);
     rocks_levels_init(rocks);
-    rocks->newest = read_options_new(NULL);
+    rocks->newest = read_options_new(/* snapshot */ NULL);
     if (options->read_only)
         return OK;
 

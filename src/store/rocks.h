@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private declarations of the RocksDB engine, shared by rocks*.c and leftovers.c. The rest of the store uses the
- * engine through engine.h. */
+ * engine through engine.h.
+ *
+ * Terms:
+ * - A *row* is a key with its value.
+ * - A *family* is a kind of rows with a key space of its own.
+ * - A *table* is one of RocksDB's data files.
+ * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
+ *   remaining rows.
+ * - A *flush* writes the rows in memory to a new table.
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - A *cut* truncates the write-ahead log, so that it ends with a given batch. */
 #ifndef STORE_ROCKS_H
 #define STORE_ROCKS_H
 
@@ -15,9 +25,9 @@ struct rocks_space {
     struct thread thread; /* checks the free disk space periodically */
     struct mutex lock;
     struct cond changed;
-    /* Guarded by `lock`. must_end: the thread must exit. is_watching: a manual compaction is running, which the thread
-     * aborts if space runs out. has_stopped: the thread has aborted that compaction. */
-    bool must_end, is_watching, has_stopped;
+    /* Guarded by `lock`. must_end: the thread must exit. has_manual_compaction: a manual compaction is running, which
+     * the thread aborts if space runs out. has_aborted: the thread has aborted that compaction. */
+    bool must_end, has_manual_compaction, has_aborted;
     struct mutex switching;               /* if both mutexes are needed, take `lock` first */
     bool compacts[ROCKS_COLUMN_FAMILIES]; /* automatic compactions are on; guarded by `switching` */
 };
@@ -61,7 +71,7 @@ struct rocks {
     atomic_bool is_compacting_over;     /* see store_stop_compacting */
     struct rocks_levels levels;         /* the sizes in use; guarded by space.switching */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
-    atomic_bool damage_failed;          /* writing the file `damage`, or changing a RocksDB option, has failed */
+    atomic_bool has_background_failure; /* writing the file `damage`, or changing a RocksDB option, has failed */
     /* The monotonic time at which the debt for slow reads is paid off; 0: there is none. While it is far ahead, threads
      * that must not wait (store_forbid_waiting) read only the block cache. See rocks_wait.c. */
     _Atomic uint64_t slow_reads_paid_us;
@@ -81,7 +91,7 @@ static inline enum rocks_column_family rocks_column_family_of(enum store_family 
     return family == STORE_DELETE_LOG ? ROCKS_DELETE_LOG : ROCKS_DEFAULT;
 }
 
-/* Returns the column family that has the keys of a range. */
+/* Returns the column family that has the keys of a range. The first byte of each key is its family. */
 static inline enum rocks_column_family rocks_column_family_of_range(const struct store_purge_range *range)
 {
     return rocks_column_family_of(range->start.data[0]);
@@ -99,6 +109,7 @@ void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key
 uint64_t rocks_property(struct rocks *rocks, const char *name);
 uint64_t rocks_property_of(struct rocks *rocks, enum rocks_column_family cf, const char *name);
 uint64_t rocks_property_sum(struct rocks *rocks, const char *name);
+/* `files` is RocksDB's list of its tables, and i is an index in that list. */
 bool rocks_table_is_in(const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf);
 uint64_t rocks_background_errors(struct rocks *rocks);                       /* counts failed flushes and compactions */
 uint64_t rocks_table_number(const char *name);                               /* returns 123 for "/000123.sst" */
@@ -111,8 +122,10 @@ MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
 /* Records that a table is damaged, and returns ERR_CORRUPT. */
 enum err rocks_found_damage(struct rocks *rocks, const char *error);
 enum err rocks_read_error(struct rocks *rocks, char *error); /* converts and frees RocksDB's error of a read */
+/* Returns new read options for an iterator. The caller owns them. */
 rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot); /* snapshot may be NULL */
 enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */
+/* Flushes both column families, as engine_ops.flush describes. */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
 /* rocks_wal.c. Adds the markers to a batch that show which batches a column family has. Numbers begin at 1. */
@@ -173,7 +186,8 @@ MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, struct bytes start,
                                      struct bytes end, struct why *why);
 
-/* rocks_garbage.c. The keys from `first` to `last`, both included. */
+/* rocks_garbage.c. The keys from `first` to `last`, both included. No key is empty, so an empty `last` means no
+ * keys. */
 struct rocks_span {
     struct buf first, last;
 };
@@ -215,7 +229,9 @@ MUST_USE enum err rocks_test_purge(struct rocks *rocks, struct why *why);
 enum { ROCKS_TABLES_MAX = 32768 };
 /* Returns the size of tables for purges, in a store whose tables have all_bytes together. */
 uint64_t rocks_levels_table_bytes(uint64_t all_bytes);
+/* Records the sizes with which the database was opened: those for writes. */
 void rocks_levels_init(struct rocks *rocks);
+/* Chooses the sizes for a purge: the small ones, unless much was written since the last purge. */
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
 uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */
 /* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */

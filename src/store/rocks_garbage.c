@@ -7,7 +7,16 @@
  *
  * A later range tombstone can still take over the key of garbage. RocksDB cuts it where a table ends and where another
  * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports every later
- * range tombstone that can span names, whether it was cut or not. */
+ * range tombstone that can span names, whether it was cut or not.
+ *
+ * Terms:
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - A *table* is one of RocksDB's data files.
+ * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys.
+ * - A *name* is the id of a channel or a user, which a purge must remove too.
+ * - A *span* is the keys from a first to a last one. *Later* means written after the purge took its snapshot, whose
+ *   sequence number is purge->change.
+ * - The first byte of each key is its *family*: the kind of row. */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -36,16 +45,17 @@ struct garbage_search {
     struct bytes table_first, table_last; /* the keys of the table that is being read */
 };
 
-/* Returns whether the range tombstone that begins at `start` can cover keys with different names. A tombstone of
- * another family covers rows of one channel (store_batch_remove_range), so a cut gives it no name that it did not
- * have. */
+/* Returns whether the range tombstone that begins at `start` can cover keys with different names. Only those in
+ * STORE_DEDUP and STORE_USERS can. A tombstone of another family covers rows of one channel
+ * (store_batch_remove_range), so cutting it gives it no name that it did not have. */
 static bool can_span_names(struct bytes start)
 {
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
-/* A rocks_tombstone_visitor that adds a range tombstone to what the search has found, if it concerns the purge. */
-static void note_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
+/* Called for each range tombstone [start, end) of a table. If it overlaps the range of the search, adds it to the
+ * result: as garbage if it is older than the snapshot, or as a later piece if it is newer and can span names. */
+static void note_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
@@ -75,8 +85,10 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
     if (is_before || is_after)
         return OK;
 
+    /* RocksDB's name of a table begins with a slash. */
     char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
-    enum err err = rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_tombstone, search, why);
+    enum err err =
+        rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_range_tombstone, search, why);
     free(path);
     return err == ERR_CORRUPT ? rocks_found_damage(search->rocks, "cannot read the range tombstones of a table") : err;
 }
@@ -85,7 +97,7 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
  * are listed again, and the new ones are read. It is an error if the same table is missing twice in a row. */
 static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
 {
-    struct map *read = map_new(); /* the numbers of the tables that were searched */
+    struct map *searched = map_new(); /* the numbers of the tables that were searched */
     uint64_t missing = 0, missing_before;
     enum err err;
 
@@ -95,11 +107,11 @@ static enum err find_range_tombstones(struct garbage_search *search, struct why 
         err = OK;
         for (int i = 0; err == OK && i < rocksdb_livefiles_count(files); i++) {
             uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
-            if (map_find_u64(read, number) != NULL)
+            if (map_find_u64(searched, number) != NULL)
                 continue;
             err = search_table(search, files, i, why);
             if (err == OK)
-                map_put_u64(read, number, search);
+                map_put_u64(searched, number, search); /* the map is a set: any value but NULL will do */
             else
                 missing = number;
         }
@@ -107,28 +119,29 @@ static enum err find_range_tombstones(struct garbage_search *search, struct why 
         rocksdb_livefiles_destroy(files);
     } while (err == ERR_NOT_FOUND && missing != missing_before);
 
-    map_free(read, NULL);
+    map_free(searched, NULL);
     return err;
 }
 
 /* Returns whether the iterator has passed a tombstone or a hidden version of a row since the counters were reset.
- * RocksDB counts both (see its perf_context.h). It also counts each step from a row to the next one. */
-static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps)
+ * RocksDB counts both (see its perf_context.h). But the counter of hidden versions also rises with each step to the
+ * next row, so it shows garbage only if it differs from the number of steps. */
+static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps_since_reset)
 {
     return rocksdb_perfcontext_metric(counters, rocksdb_internal_delete_skipped_count) > 0 ||
-           rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps;
+           rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps_since_reset;
 }
 
 /* Walks over the live rows of the range, and notes where the iterator passes garbage. That garbage lies between the
  * key of the row before and that of the current row. The bounds of the range stand in for a missing row. */
 static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, rocksdb_perfcontext_t *counters)
 {
-    struct buf before = BUF_INIT;
-    set_key(&before, search->range->start);
+    struct buf previous_key = BUF_INIT;
+    set_key(&previous_key, search->range->start);
 
     rocksdb_perfcontext_reset(counters);
     rocksdb_iter_seek_to_first(rows);
-    for (uint64_t steps = 0;; steps++) {
+    for (uint64_t steps_since_reset = 0;; steps_since_reset++) {
         bool is_given_up = atomic_load(&search->rocks->is_compacting_over);
         bool has_row = !is_given_up && rocksdb_iter_valid(rows);
         struct bytes key = search->range->end;
@@ -137,19 +150,19 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
 
         /* A search that was given up counts the rest of the range as garbage, so that the purge does not end as
          * complete. */
-        if (is_given_up || has_passed_garbage(counters, steps)) {
-            rocks_span_include(&search->found->keys, buf_bytes(&before));
+        if (is_given_up || has_passed_garbage(counters, steps_since_reset)) {
+            rocks_span_include(&search->found->keys, buf_bytes(&previous_key));
             rocks_span_include(&search->found->keys, key);
             rocksdb_perfcontext_reset(counters);
-            steps = 0;
+            steps_since_reset = 0;
         }
 
         if (!has_row)
             break;
-        set_key(&before, key);
+        set_key(&previous_key, key);
         rocksdb_iter_next(rows);
     }
-    buf_done(&before);
+    buf_done(&previous_key);
 }
 
 /* Searches the range for removed rows, old versions and the tombstones of single rows. */
@@ -183,8 +196,9 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     return rocks_read_error(search->rocks, error);
 }
 
-/* The rows under a range tombstone are not searched for: RocksDB drops the tombstone only after them. Range
- * tombstones are read last, because one can be cut at a hidden row as long as that row exists. */
+/* The rows under a range tombstone need no search of their own: RocksDB drops the tombstone only after them, so
+ * finding the tombstone is enough. Range tombstones are searched last, because RocksDB can cut one at the key of a
+ * hidden row as long as that row exists. */
 enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
                             struct rocks_garbage *ret, struct why *why)
 {

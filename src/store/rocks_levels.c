@@ -12,7 +12,12 @@
  * at each border is written twice. So such a purge gets a higher limit.
  *
  * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
- * the column family `default`; the delete log always has a small base level. */
+ * the column family `default`; the delete log always has a small base level.
+ *
+ * Terms: A *purge* removes the bytes of deleted rows from the files. A *table* is one of RocksDB's data files.
+ * RocksDB keeps its tables in *levels*: new ones enter level 0, and compactions merge them into the levels below. A
+ * purge that *takes steps* pauses after each part of its work. rocks->options.levels has the sizes for writes, and
+ * rocks->levels those in use. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -35,12 +40,13 @@ enum {
 
 uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 {
-    /* Find the power of two that is nearest to the best size (see MANIFEST_WEIGHT). */
+    /* Find the power of two that is nearest to the best size, the square root of MANIFEST_WEIGHT * all_bytes. */
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
 
-    /* RocksDB ends many tables early, at a border of the next level. On average they are just over half full. */
+    /* Keep the number of tables within its limit. RocksDB ends many tables early, at a border of the next level, so
+     * on average they are just over half full. */
     while (all_bytes / (table_bytes / 2) > ROCKS_TABLES_MAX)
         table_bytes *= 2;
     return table_bytes;
@@ -51,6 +57,7 @@ static uint64_t table_bytes_for_purges(struct rocks *rocks)
     return rocks_levels_table_bytes(rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size"));
 }
 
+/* Returns the sizes for purges. With these, the tables of all levels below level 0 have the same size. */
 static struct rocks_levels levels_for_purges(struct rocks *rocks, bool takes_steps)
 {
     uint64_t table_bytes = table_bytes_for_purges(rocks);
@@ -71,7 +78,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
                                         "target_file_size_multiplier", "max_compaction_bytes"};
     const uint64_t numbers[] = {levels.base_bytes, levels.table_bytes, levels.table_factor, levels.overlap_bytes};
-    char digits[ARRAY_LEN(names)][24];
+    char digits[ARRAY_LEN(names)][24]; /* enough for any 64-bit number */
     const char *values[ARRAY_LEN(names)];
 
     if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
@@ -86,6 +93,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
         rocks->levels = levels;
 }
 
+/* Returns whether so much was written since the last purge that the sizes for writes are the better choice. */
 static bool has_many_writes(const struct rocks *rocks)
 {
     return atomic_load(&rocks->bytes_since_purge) >= FEW_WRITES_BYTES;
@@ -94,7 +102,9 @@ static bool has_many_writes(const struct rocks *rocks)
 void rocks_levels_init(struct rocks *rocks)
 {
     rocks->levels = rocks->options.levels;
-    atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES); /* level 0 may be full */
+
+    /* Level 0 may be full from the last run, so begin as if much had been written. */
+    atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES);
 }
 
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps)

@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of RocksDB. Settings that reliability depends on are in an option string, because some have no setter
  * in the C API. A test compares that string with the OPTIONS file of an open store. Sizes and objects (cache,
- * filter) use setters. The reasons for the less obvious settings:
+ * filter) use setters.
+ *
+ * Terms: A *table* is one of RocksDB's data files, and a *memtable* has the rows that are in no table yet. A *flush*
+ * writes a memtable to a table in level 0, and *compactions* merge tables into the levels below. The MANIFEST is the
+ * file that lists the tables. A *purge* removes the bytes of deleted rows from the files. The first byte of each key is
+ * its *family*: the kind of row.
+ *
+ * The reasons for the less obvious settings:
  *
  * wal_recovery_mode: when RocksDB finds a damaged record in its write-ahead log, it drops this record and all later
  * ones, because a power cut can damage the unsynced end. The store then checks what was lost (rocks_wal.c).
@@ -103,8 +110,8 @@ enum { DELETE_LOG_BASE_BYTES = 4 << 20 };
 enum { FLUSH_THREADS = ROCKS_COLUMN_FAMILIES };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
-/* Returns whether a key of the family `deleted` is that of a forgotten name. It begins with the family, the slot and
- * the channel type. */
+/* Returns whether a key of the family `deleted` belongs to a forgotten channel, and so has a hash in place of the
+ * channel's name (forgotten.h). The key is: u8 family, be16 slot, u8 channel type, channel id, and more. */
 static bool has_pseudonym(const char *key, size_t len)
 {
     enum { TYPE_AT = 3, ID_AT = 4 };
@@ -112,12 +119,12 @@ static bool has_pseudonym(const char *key, size_t len)
            channel_is_pseudonym((struct channel){(uint8_t)key[TYPE_AT], bytes_of(key + ID_AT, len - ID_AT)});
 }
 
-/* Returns whether the bloom filters of tables and memtables include this key. They include the rows with many
- * lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use). They also
- * include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row. RocksDB can
- * exclude keys from a filter only through a prefix extractor, so the store defines one whose prefix is the whole
- * key. */
-static unsigned char is_filtered(void *state, const char *key, size_t len)
+/* Called by RocksDB to ask whether the bloom filters of tables and memtables include this key. They include the rows
+ * with many lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use).
+ * They also include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row.
+ * RocksDB can exclude keys from a filter only through a prefix extractor, so the store defines one whose prefix is
+ * the whole key. */
+static unsigned char is_in_bloom_filter(void *state, const char *key, size_t len)
 {
     (void)state;
     if (len > 0 && key[0] == STORE_DELETED)
@@ -125,7 +132,7 @@ static unsigned char is_filtered(void *state, const char *key, size_t len)
     return len > 0 && key[0] != STORE_DELETE_LOG && key[0] != STORE_INDEXES;
 }
 
-/* The prefix extractor of is_filtered: the prefix of a key is the key itself. */
+/* Called by RocksDB to get the prefix of a key, which goes into the bloom filter. That prefix is the whole key. */
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)
 {
     (void)state;
@@ -133,13 +140,15 @@ static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len
     return (char *)(uintptr_t)key;
 }
 
-/* RocksDB ignores the filter of a table that has another name. So change the name whenever is_filtered changes. */
+/* Returns the name of the prefix extractor. RocksDB ignores the filter of a table that was written with another
+ * name. So change the name whenever is_in_bloom_filter changes. */
 static const char *filter_name(void *state)
 {
     (void)state;
     return "lethe.lookups.3";
 }
 
+/* The destructor that RocksDB requires for the prefix extractor, which has no state to free. */
 static void free_nothing(void *state)
 {
     (void)state;
@@ -170,18 +179,21 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);
 
+    /* Build the filters from prefixes instead of whole keys, so that is_in_bloom_filter can leave keys out. */
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* owned by the table */
     /* `options` takes ownership of the prefix extractor. */
-    rocksdb_options_set_prefix_extractor(
-        options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key, is_filtered, is_filtered, filter_name));
+    rocksdb_options_set_prefix_extractor(options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key,
+                                                                                is_in_bloom_filter, is_in_bloom_filter,
+                                                                                filter_name));
 
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
 }
 
-/* Applies the options in `string` to *ret. On failure, *ret is unchanged. */
+/* Replaces *ret with a copy that also has the options in `string`, and frees the old one. On failure, *ret is
+ * unchanged. */
 static enum err add_options(const char *string, rocksdb_options_t **ret, struct why *why)
 {
     rocksdb_options_t *options = rocksdb_options_create();
@@ -203,15 +215,15 @@ static enum err add_options(const char *string, rocksdb_options_t **ret, struct 
 /* Sets the number of levels, their compression and their sizes. */
 static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 {
-    int levels[LEVELS];
+    int compressions[LEVELS];
     for (int i = 0; i < LEVELS; i++)
-        levels[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
+        compressions[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
 
     rocksdb_options_set_num_levels(options, LEVELS);
-    rocksdb_options_set_compression_per_level(options, levels, LEVELS);
+    rocksdb_options_set_compression_per_level(options, compressions, LEVELS);
     /* This default applies to no level, because each has its own setting. It is set because RocksDB reports it as
      * the compression of the database. */
-    rocksdb_options_set_compression(options, levels[LEVELS - 1]);
+    rocksdb_options_set_compression(options, compressions[LEVELS - 1]);
 
     rocksdb_options_set_max_bytes_for_level_base(options, sizes.base_bytes);
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);
@@ -222,7 +234,7 @@ static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
     rocksdb_options_set_max_compaction_bytes(options, sizes.overlap_bytes);
 }
 
-/* Returns the options of a column family. The caller owns them. */
+/* Returns the options of a column family, with automatic compactions off. The caller owns them. */
 static rocksdb_options_t *column_family_new(const struct rocks_options *shared, uint64_t write_buffer_bytes,
                                             struct rocks_levels levels)
 {
@@ -251,7 +263,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
-    /* Each column family has up to three memtables. */
+    /* Each column family has up to three memtables. Those of `default` take 3/4 of the memory, those of the delete
+     * log 1/4. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                                         .table_bytes = TABLE_LEAST_BYTES,
@@ -267,15 +280,17 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
 
 enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why)
 {
-    /* RocksDB also writes a table when one of three limits is reached. Raise each by what the old log takes of it, so
-     * that only new rows count. The smallest rows take four times as much in a memtable as in the log. */
+    /* Despite avoid_flush_during_recovery, RocksDB writes a table when it reaches the limit of the write-ahead log,
+     * of all memtables, or of one memtable. Raise each limit by what the old log takes of it, so that only new rows
+     * count. The smallest rows take four times as much in a memtable as in the log. */
     uint64_t memtable_bytes = 4 * wal_bytes;
     rocksdb_options_t *db = options->db;
     rocksdb_options_set_max_total_wal_size(db, rocksdb_options_get_max_total_wal_size(db) + wal_bytes);
     rocksdb_options_set_db_write_buffer_size(db, rocksdb_options_get_db_write_buffer_size(db) + memtable_bytes);
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        rocksdb_options_t *own = options->column_families[cf];
-        rocksdb_options_set_write_buffer_size(own, rocksdb_options_get_write_buffer_size(own) + memtable_bytes);
+        rocksdb_options_t *cf_options = options->column_families[cf];
+        rocksdb_options_set_write_buffer_size(cf_options,
+                                              rocksdb_options_get_write_buffer_size(cf_options) + memtable_bytes);
     }
 
     return add_options("avoid_flush_during_recovery=true;", &options->db, why);

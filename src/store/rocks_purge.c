@@ -2,19 +2,30 @@
 /* Removes the bytes of deleted messages from the files of RocksDB (store_purge).
  *
  * A deleted row stays in its table until a compaction rewrites the table together with the delete. Nothing limits
- * the time until that happens, so a purge forces it:
+ * the time until that happens, so a purge forces it, in five stages:
  *
  *   1. Wait until no snapshot is older than the deletes, because a compaction keeps the rows that a snapshot can see.
  *   2. Flush both column families, so that RocksDB deletes the write-ahead log, which has payloads too.
  *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only
  *      the search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If
- *      a later range tombstone may have taken over a key of the garbage, go back to step 1 for the keys of that
+ *      a later range tombstone may have taken over a key of the garbage, go back to stage 1 for the keys of that
  *      tombstone.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
- *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of step 3.
+ *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of stage 3.
  *      Files are numbered in the order in which they are created.
  *
- * Keys without garbage stay so. A purge can therefore pause after any range, and continue at step 1 with the next. */
+ * Keys without garbage stay so. A purge can therefore pause after any range, and continue at stage 1 with the next.
+ *
+ * Terms:
+ * - A *table* is one of RocksDB's data files, and the MANIFEST is the file that lists them.
+ * - Compactions move rows down through *levels* of tables.
+ * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
+ *   remaining rows.
+ * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*
+ *   is the removed rows, old versions and tombstones that tables still have, and a range of keys without any is
+ *   *clean*.
+ * - A *step* is the work between two pauses of a purge that has takes_steps. *ret_kept names the reason why old
+ *   files still exist. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -96,14 +107,16 @@ static int compare_starts(const void *a, const void *b)
     return bytes_compare(((const struct table_start *)a)->key, ((const struct table_start *)b)->key);
 }
 
+/* Returns whether table i of `files` belongs to the column family, and is in its last level. */
 static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf)
 {
     int last_level = rocksdb_options_get_num_levels(rocks->options.column_families[cf]) - 1;
     return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
 }
 
-/* Appends `range` to `parts`, cut at first keys of tables after each part_bytes. `starts` has the tables of the last
- * level that begin after range->start, in order. Returns how many of them begin inside the range. */
+/* Appends `range` to `parts`, split into parts of about part_bytes. Each split is at the first key of a table.
+ * `starts` has the tables of the last level that begin after range->start, in order. Returns how many of them begin
+ * inside the range. */
 static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
                              uint64_t part_bytes, struct store_purge *parts)
 {
@@ -122,10 +135,10 @@ static uint32_t append_parts(const struct store_purge_range *range, const struct
     return inside;
 }
 
-/* Cuts the large ranges into parts. They must be sorted and merged. A part without garbage is then not rewritten,
- * and a purge that takes steps can pause often. The last level has most of the bytes, so the cuts are at the borders
- * of its tables. */
-static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
+/* Splits the purge's large ranges into parts. The ranges must be sorted and merged. A part without garbage is then
+ * not rewritten, and a purge that takes steps can pause often. The last level has most of the bytes, so the splits
+ * are at the borders of its tables. */
+static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct table_start *starts = alloc_array((size_t)rocksdb_livefiles_count(files) + 1, sizeof(*starts));
@@ -135,16 +148,17 @@ static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
             starts[count++] = (struct table_start){rocks_table_first_key(files, i), rocksdb_livefiles_size(files, i)};
     qsort(starts, count, sizeof(*starts), compare_starts);
 
-    /* The ranges of the delete log come last, and stay whole. */
+    /* Walk through the ranges and the sorted tables together. The ranges of the delete log come last. They get no
+     * tables, and so stay whole. */
     struct store_purge parts = {0};
     uint64_t part_bytes = rocks_levels_step_bytes(rocks);
-    for (uint32_t i = 0, at = 0; i < purge->ranges_count; i++) {
+    for (uint32_t i = 0, next_start = 0; i < purge->ranges_count; i++) {
         const struct store_purge_range *range = &purge->ranges[i];
         if (rocks_column_family_of_range(range) != ROCKS_DEFAULT)
-            at = count;
-        while (at < count && bytes_compare(starts[at].key, range->start) <= 0)
-            at++;
-        at += append_parts(range, starts + at, count - at, part_bytes, &parts);
+            next_start = count;
+        while (next_start < count && bytes_compare(starts[next_start].key, range->start) <= 0)
+            next_start++;
+        next_start += append_parts(range, starts + next_start, count - next_start, part_bytes, &parts);
     }
     free(starts);
     rocksdb_livefiles_destroy(files);
@@ -154,7 +168,8 @@ static void cut_ranges(struct rocks *rocks, struct store_purge *purge)
 }
 
 /* Returns whether `name` consists of prefix, a number <= newest, and suffix. Stores the number in *ret_number. */
-static bool is_old(const char *name, const char *prefix, const char *suffix, uint64_t newest, uint64_t *ret_number)
+static bool is_numbered_up_to(const char *name, const char *prefix, const char *suffix, uint64_t newest,
+                              uint64_t *ret_number)
 {
     char *end;
     if (strncmp(name, prefix, strlen(prefix)) != 0)
@@ -166,7 +181,8 @@ static bool is_old(const char *name, const char *prefix, const char *suffix, uin
 }
 
 /* Sets *ret to the highest number of the database's files that are named prefix, number, suffix; 0: there is none. */
-static enum err find_newest(struct rocks *rocks, const char *prefix, const char *suffix, uint64_t *ret, struct why *why)
+static enum err find_newest_file(struct rocks *rocks, const char *prefix, const char *suffix, uint64_t *ret,
+                                 struct why *why)
 {
     struct file_names names = {0};
     uint64_t number;
@@ -174,15 +190,16 @@ static enum err find_newest(struct rocks *rocks, const char *prefix, const char 
 
     *ret = 0;
     for (size_t i = 0; i < names.count; i++)
-        if (is_old(names.items[i], prefix, suffix, UINT64_MAX, &number))
+        if (is_numbered_up_to(names.items[i], prefix, suffix, UINT64_MAX, &number))
             *ret = MAX(number, *ret);
     file_names_done(&names);
     return err;
 }
 
-/* RocksDB 7 compacts a span only down to the lowest level that has one of its keys, but keeps a tombstone while a table
- * below has keys on both sides of it. So this function widens the span to the first key of a table in the last level:
- * of the last table that begins before the span ends, or else of the first table. */
+/* Widens a span of keys, so that its compaction reaches the last level. RocksDB 7 compacts a span only down to the
+ * lowest level that has one of its keys, but keeps a tombstone while a table below has keys on both sides of it. So
+ * the span is made to include the first key of a table in the last level: of the last table that begins before the
+ * span ends, or else of the first table. */
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -208,14 +225,15 @@ static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf
 
 /* How the work on a range, or on all of them, has ended. */
 enum cleaning {
-    CLEAN_AT_ONCE,    /* the first search has found no garbage */
-    CLEAN_BY_REWRITE, /* the last search has found none */
-    CLEAN_PAUSED,     /* a step has ended, and ranges are left */
-    CLEAN_NOT_YET,    /* garbage is left */
-    CLEAN_TOO_OLD     /* only pieces of later range tombstones are left, which need a newer snapshot */
+    CLEAN_AT_ONCE,           /* the first search has found no garbage */
+    CLEAN_BY_REWRITE,        /* the last search has found none */
+    CLEAN_PAUSED,            /* a step has ended, and ranges are left */
+    CLEAN_NOT_YET,           /* garbage is left */
+    CLEAN_NEEDS_NEW_SNAPSHOT /* only pieces of later range tombstones are left, which need a newer snapshot */
 };
 
-/* Gives the purge a new snapshot of the store, and frees its old one. */
+/* Gives the purge a new snapshot of the store, and frees its old one. Only what was removed before the snapshot
+ * counts as garbage. purge->change gets RocksDB's sequence number of that moment. */
 static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
@@ -224,9 +242,9 @@ static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
     purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
 }
 
-/* Returns whether the purge has the only snapshot, so that no check, backup or copy holds one. The snapshots of
- * reads come and go, so it looks several times. */
-static bool has_only_own_snapshot(struct rocks *rocks)
+/* Returns whether the purge has the only snapshot, so that nothing that runs for long, such as a backup, holds one.
+ * The snapshots of ordinary reads come and go, so it looks several times. */
+static bool has_no_other_snapshot(struct rocks *rocks)
 {
     enum { LOOKS = 10, PAUSE_US = 1000 };
     for (int i = 0; i < LOOKS; i++) {
@@ -237,8 +255,9 @@ static bool has_only_own_snapshot(struct rocks *rocks)
     return false;
 }
 
-/* Compacts a range until a search finds no garbage in it, at most COMPACTIONS_MAX times. With CLEAN_TOO_OLD, the
- * range is replaced by the keys of the pieces of later range tombstones. */
+/* Compacts a range until a search finds no garbage in it, at most COMPACTIONS_MAX times. Sets *ret to the outcome.
+ * If the only things left are pieces of range tombstones that are newer than the snapshot, the range is replaced by
+ * their keys, to be cleaned with a new snapshot. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
@@ -249,14 +268,17 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* The search of a long range takes a while. Tombstones that came meanwhile are newer than the snapshot, so they
-     * would reach the last level, and RocksDB would later rewrite each of those tables once more. A newer snapshot
-     * hides nothing from the next search that the old one has shown. But the purge would have to wait for any other. */
-    if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_only_own_snapshot(rocks))
+    /* Renew the snapshot before compacting, because the search of a long range takes a while. The old snapshot would
+     * keep the tombstones that came meanwhile: they would reach the last level, and RocksDB would later rewrite each
+     * of those tables once more. A newer snapshot hides nothing from the next search that the old one has shown. But
+     * renew it only if nobody else has a snapshot, because the purge would have to wait for that one (stage 1). */
+    if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         take_snapshot(rocks, purge);
 
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         *ret = CLEAN_BY_REWRITE;
+
+        /* If the first compaction has left garbage, it may have stopped above the last level. */
         if (i > 0)
             widen_to_last_level(rocks, cf, garbage);
         err = rocks_compact_keys(rocks, cf, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
@@ -267,19 +289,20 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(pieces)) {
-        *ret = CLEAN_TOO_OLD;
+        *ret = CLEAN_NEEDS_NEW_SNAPSHOT;
         store_purge_set_range(range, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
     }
     rocks_garbage_done(&found);
     return err;
 }
 
-/* Does step 3 (see the top of this file) for the ranges that are not clean yet. */
+/* Does stage 3 (see the top of this file) for the ranges that are not clean yet. Stops at the end of a step, or at a
+ * range that stays unclean. Sets *ret to the outcome. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     if (!purge->is_planned) {
         merge_ranges(rocks, purge);
-        cut_ranges(rocks, purge);
+        split_large_ranges(rocks, purge);
         purge->is_planned = true;
     }
 
@@ -296,9 +319,10 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         }
 
         enum err err = clean_range(rocks, purge, range, ret, why);
-        if (*ret == CLEAN_NOT_YET || *ret == CLEAN_TOO_OLD)
+        if (*ret == CLEAN_NOT_YET || *ret == CLEAN_NEEDS_NEW_SNAPSHOT)
             return err;
 
+        /* Estimate the work: a compaction has a minimum cost, and a search alone is cheaper than a compaction. */
         if (*ret == CLEAN_BY_REWRITE)
             work_bytes += MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX);
         else
@@ -307,52 +331,54 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
     return OK;
 }
 
-/* Forces a flush even if the memtables are empty, by first writing a batch that has only its markers. RocksDB then also
- * begins a new file of the write-ahead log. */
-static enum err flush_anyway(struct rocks *rocks, struct why *why)
+/* Forces a flush even if no rows are in memory, by first writing an empty batch, to which the engine adds rows with
+ * the batch's number. RocksDB then also begins a new file of the write-ahead log. */
+static enum err force_flush(struct rocks *rocks, struct why *why)
 {
     const struct engine_ops *ops = rocks->engine.ops;
     struct engine_batch *batch = ops->batch_new(&rocks->engine);
-    enum err err = ops->write(&rocks->engine, batch, false, why);
+    enum err err = ops->write(&rocks->engine, batch, /* sync */ false, why);
     ops->batch_free(batch);
     return err == OK ? rocks_flush_if_space(rocks, why) : err;
 }
 
-/* Makes RocksDB begin a MANIFEST that lists none of the old tables. A new MANIFEST starts with the tables from
- * before the flush or compaction that created it, so one more flush is needed after the last compaction. */
+/* Does stage 4: notes the number of the current MANIFEST, and makes RocksDB begin one that lists none of the old
+ * tables. A new MANIFEST starts with the tables from before the flush or compaction that created it, so one more
+ * flush is needed after the last compaction. */
 static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    enum err err = find_newest(rocks, "MANIFEST-", "", &purge->manifest, why);
-    return err == OK ? flush_anyway(rocks, why) : err;
+    enum err err = find_newest_file(rocks, "MANIFEST-", "", &purge->manifest, why);
+    return err == OK ? force_flush(rocks, why) : err;
 }
 
 /* Makes RocksDB delete old files that nothing needs any more. It looks for some of them only after a flush or
  * compaction, for example for a table whose last reader was a lookup, and an idle node has neither. So this function
- * forces a flush, at the 1st, 2nd, 4th, 8th, ... call. */
-static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
+ * forces a flush. To keep these flushes few, it does so only at the 1st, 2nd, 4th, 8th, ... call for a purge. */
+static enum err prompt_removal_of_unused_files(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     uint64_t seen = ++purge->unused_seen;
     bool is_power_of_two = (seen & (seen - 1)) == 0;
-    return is_power_of_two ? flush_anyway(rocks, why) : OK;
+    return is_power_of_two ? force_flush(rocks, why) : OK;
 }
 
-/* Returns whether a reader uses tables that were replaced. Otherwise each column family has one live version. */
+/* Returns whether a reader uses tables that were replaced. RocksDB calls a set of tables a version. Without such a
+ * reader, each column family has just one live version. */
 static bool has_old_reader(struct rocks *rocks)
 {
     return rocks_property_sum(rocks, "rocksdb.num-live-versions") > ROCKS_COLUMN_FAMILIES;
 }
 
-/* Does steps 2 to 4. Sets purge->is_rewritten if all ranges are clean. */
-static enum err rewrite(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
+/* Does stages 2 to 4, and sets *ret to the outcome of stage 3. Sets purge->is_rewritten if all ranges are clean. */
+static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     uint64_t errors_before = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
 
-    /* Note the newest file of the write-ahead log before the flush. Step 5 waits until it and all older ones are
+    /* Note the newest file of the write-ahead log before the flush. Stage 5 waits until it and all older ones are
      * gone. */
-    enum err err = find_newest(rocks, "", ".log", &purge->log, why);
+    enum err err = find_newest_file(rocks, "", ".log", &purge->log, why);
     if (err == OK)
         err = rocks_flush_if_space(rocks, why);
     if (err != OK)
@@ -381,8 +407,8 @@ static struct map *index_tables(const rocksdb_livefiles_t *files)
     return ret;
 }
 
-/* Returns whether `name` is a file of the write-ahead log with a number <= newest, or a copy of one. A job that rotates
- * logs leaves copies such as 000017.log.1 and 000017.log.gz, which have the same payloads. */
+/* Returns whether `name` is a file of the write-ahead log with a number <= newest, or a copy of one. A tool such as
+ * logrotate leaves copies like 000017.log.1 and 000017.log.gz, which have the same payloads. */
 static bool is_old_wal(const char *name, uint64_t newest)
 {
     char *end;
@@ -390,23 +416,25 @@ static bool is_old_wal(const char *name, uint64_t newest)
     return end != name && strncmp(end, ".log", strlen(".log")) == 0 && number <= newest;
 }
 
-/* Returns the reason why files with purged rows still exist (see store_purge), or NULL if there are none. */
-static const char *find_old_files(const struct rocks *rocks, const struct store_purge *purge,
-                                  const struct file_names *names)
+/* Does the check of stage 5 on the `names` of the database's files. Returns the reason why files with purged rows
+ * still exist (see store_purge), or NULL if there are none. */
+static const char *find_reason_for_old_files(const struct rocks *rocks, const struct store_purge *purge,
+                                             const struct file_names *names)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct map *live = index_tables(files);
     const char *kept = NULL;
-    /* Any table from before the end of the compactions may be a copy of purged rows. purge->manifest was created
-     * after these tables, so their numbers are lower. */
+    /* Any table from before the end of the compactions may have purged rows, if it is no longer live; an open
+     * iterator keeps such a table. purge->manifest was created after these tables, so their numbers are lower. A
+     * purge without ranges waits for no table. */
     uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
 
     for (size_t i = 0; i < names->count && kept == NULL; i++)
-        if (is_old(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
+        if (is_numbered_up_to(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
         else if (is_old_wal(names->items[i], purge->log))
             kept = kept_by_log;
-        else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
+        else if (is_numbered_up_to(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";
 
     map_free(live, NULL);
@@ -414,7 +442,7 @@ static const char *find_old_files(const struct rocks *rocks, const struct store_
     return kept;
 }
 
-/* Does steps 1 to 4. Sets *ret_kept if they must be repeated. */
+/* Does stages 1 to 4. If they must be repeated, sets *ret_kept to the reason. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     if (purge->snapshot == NULL)
@@ -428,9 +456,10 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     }
 
     enum cleaning cleaning;
-    enum err err = rewrite(rocks, purge, &cleaning, why);
+    enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* With a newer snapshot, the search would find more garbage in a range that is not clean yet. */
+    /* Keep the snapshot only while a range still has garbage. With a newer one, the next search of that range would
+     * also count later deletes as garbage. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)
@@ -452,18 +481,19 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err != OK || *ret_kept != NULL)
         return err;
 
-    /* Step 5: the purge is complete only when the old files are gone. */
+    /* Stage 5: the purge is complete only when the old files are gone. */
     err = file_list(rocks->path, &names, why);
     if (err == OK)
-        *ret_kept = find_old_files(rocks, purge, &names);
+        *ret_kept = find_reason_for_old_files(rocks, purge, &names);
     file_names_done(&names);
     /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
 
-    /* If nothing uses an old file any more, RocksDB has only not looked for it yet. */
+    /* If no reader needs the old file, RocksDB has just not looked for it yet. (The reasons are compared as
+     * pointers.) */
     bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
     if (err == OK && is_unused)
-        err = remove_unused(rocks, purge, why);
+        err = prompt_removal_of_unused_files(rocks, purge, why);
     return err;
 }

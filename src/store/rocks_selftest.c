@@ -8,7 +8,16 @@
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
  *   2. Search each slot. The search must find each kind, and nothing in a slot that has only live rows.
- *   3. Purge the slots, and read all files of the database. The planted bytes must be in none of them. */
+ *   3. Purge the slots, and read all files of the database. The planted bytes must be in none of them.
+ *
+ * Terms:
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - A *table* is one of RocksDB's data files.
+ * - The MANIFEST is the file that lists the tables.
+ * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*
+ *   is the removed rows, old versions and tombstones that tables still have.
+ * - A *sample* is one kind of planted rows; its number is also that of its *slot*, with which its keys begin.
+ *   `secret` is the planted bytes, and UNFIT begins each message of a failed test. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,7 +50,7 @@ static const char secret[] = "q7Zk2Xw9Lr4Vb8Nj";
 /* Builds the key of message 1 of the channel `name`, in the slot of the sample. */
 static struct bytes key_of(struct store_key *ret, enum sample sample, const char *name)
 {
-    key_channel_seq(ret, sample, (struct channel){1, bytes_of_string(name)}, 1);
+    key_channel_seq(ret, sample, (struct channel){.type = 1, .id = bytes_of_string(name)}, /* seq */ 1);
     return key_bytes(ret);
 }
 
@@ -55,13 +64,14 @@ static void put_row(struct engine *engine, struct engine_batch *batch, enum samp
 /* Writes the batch, empties it, and flushes its rows to a table of their own. */
 static enum err write_table(struct engine *engine, struct engine_batch *batch, struct why *why)
 {
-    enum err err = engine->ops->write(engine, batch, false, why);
+    enum err err = engine->ops->write(engine, batch, /* sync */ false, why);
     engine->ops->batch_clear(batch);
-    return err == OK ? engine->ops->flush(engine, true, why) : err;
+    return err == OK ? engine->ops->flush(engine, /* wait */ true, why) : err;
 }
 
-/* Writes the rows to one table, and what hides them to another. A single flush would drop the hidden rows. */
-static enum err plant(struct engine *engine, struct why *why)
+/* Does step 1: writes the rows of the samples to one table, and what hides them to another. A single flush would
+ * drop the hidden rows. */
+static enum err plant_samples(struct engine *engine, struct why *why)
 {
     const struct engine_ops *ops = engine->ops;
     struct engine_batch *batch = ops->batch_new(engine);
@@ -90,6 +100,7 @@ static enum err plant(struct engine *engine, struct why *why)
 /* Checks that the search finds garbage in the slot of a sample, or none if the sample is LIVE_ROWS. */
 static enum err check_search(struct rocks *scratch, enum sample sample, struct why *why)
 {
+    /* The search needs a purge with the slot's keys and a snapshot, as rocks_purge would prepare it. */
     struct store_purge purge = {.engine = &scratch->engine};
     store_purge_add_family(&purge, sample, STORE_MESSAGES);
     purge.change = rocksdb_get_latest_sequence_number(scratch->db);
@@ -131,6 +142,7 @@ static enum err purge_samples(struct rocks *scratch, struct why *why)
     return err;
 }
 
+/* Checks that the file `name` does not contain the secret. */
 static enum err check_file(const char *db_path, const char *name, struct why *why)
 {
     struct buf contents = BUF_INIT;
@@ -160,15 +172,15 @@ static enum err check_files(const char *dir, struct why *why)
 
 /* ---- the whole test ----------------------------------------------------------------------------- */
 /* Runs the three steps of the test in a new scratch database in `dir`, which gets the sizes of `rocks`. */
-static enum err test_in(const struct rocks *rocks, const char *dir, struct why *why)
+static enum err run_test_in(const struct rocks *rocks, const char *dir, struct why *why)
 {
     struct engine *engine = rocks_new(dir);
     struct rocks *scratch = rocks_of(engine);
     scratch->is_scratch = true;
-    enum err err = engine->ops->open(engine, &rocks->scratch_options, true, why);
+    enum err err = engine->ops->open(engine, &rocks->scratch_options, /* create */ true, why);
 
     if (err == OK)
-        err = plant(engine, why);
+        err = plant_samples(engine, why);
     FAILPOINT("store.purge_test");
     for (enum sample sample = 0; err == OK && sample < SAMPLES; sample++)
         err = check_search(scratch, sample, why);
@@ -181,6 +193,8 @@ static enum err test_in(const struct rocks *rocks, const char *dir, struct why *
 
 enum err rocks_test_purge(struct rocks *rocks, struct why *why)
 {
+    /* The test calls rocks_purge, which calls this function for the scratch database. That must not start another
+     * test. */
     if (rocks->has_tested_purge || rocks->is_scratch)
         return OK;
 
@@ -188,7 +202,7 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     char *dir = store_path_in(rocks->dir, STORE_PURGE_TEST);
     enum err err = file_remove_tree(dir, why);
     if (err == OK)
-        err = rocks_has_space(rocks, SCRATCH_BYTES) ? test_in(rocks, dir, why) : rocks_no_space(why);
+        err = rocks_has_space(rocks, SCRATCH_BYTES) ? run_test_in(rocks, dir, why) : rocks_no_space(why);
 
     enum err removed = file_remove_tree(dir, err == OK ? why : NULL);
     free(dir);

@@ -5,7 +5,16 @@
  * are empty if all rows were deleted. So a thread watches the free space during a manual compaction, and aborts it
  * when only the reserve that store_keep_free has set is left. RocksDB then removes the unfinished tables.
  *
- * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one. */
+ * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one.
+ *
+ * Terms:
+ * - A *table* is one of RocksDB's data files.
+ * - A *flush* writes the rows in memory to a new table.
+ * - A *compaction* merges tables into the next *level*; new tables are in level 0. It is *manual* if Lethe has asked
+ *   for it, and *automatic* if RocksDB starts it.
+ * - The *reserve* is the disk space that compactions must leave free.
+ * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
+ *   remaining rows. */
 #include <stdio.h>
 #include <string.h>
 
@@ -54,9 +63,9 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
 {
     /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
      * is added to each size, because it is rounded. */
-    char *table = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
+    char *level_stats = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;
-    for (const char *line = table; line != NULL; line = strchr(line + 1, '\n')) {
+    for (const char *line = level_stats; line != NULL; line = strchr(line + 1, '\n')) {
         unsigned level, files, mib;
         if (sscanf(line, "%u %u %u", &level, &files, &mib) != 3)
             continue; /* the heading */
@@ -69,24 +78,26 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
             break;
     }
 
-    rocksdb_free(table);
+    rocksdb_free(level_stats);
     return bytes;
 }
 
 /* Returns the disk space that the automatic compactions of a column family can need: for the largest one, which merges
  * level 0 with the next level, and for smaller ones that run beside it. Level 0 grows while compactions are off. */
-static uint64_t compaction_bytes(struct rocks *rocks, enum rocks_column_family cf)
+static uint64_t compaction_space_needed(struct rocks *rocks, enum rocks_column_family cf)
 {
+    /* Assume the two top levels, but at least twice the limit of the level below level 0. No compaction needs more
+     * than the size of all tables. */
     uint64_t tables_bytes = rocks_property_of(rocks, cf, "rocksdb.live-sst-files-size");
-    uint64_t most = 2 * rocks->options.levels.base_bytes;
+    uint64_t estimate = 2 * rocks->options.levels.base_bytes;
     uint64_t top_bytes = top_levels_bytes(rocks, cf);
-    most = MAX(top_bytes, most);
-    return MIN(tables_bytes, most);
+    estimate = MAX(top_bytes, estimate);
+    return MIN(tables_bytes, estimate);
 }
 
-static uint64_t all_compaction_bytes(struct rocks *rocks)
+static uint64_t all_compaction_space_needed(struct rocks *rocks)
 {
-    return compaction_bytes(rocks, ROCKS_DEFAULT) + compaction_bytes(rocks, ROCKS_DELETE_LOG);
+    return compaction_space_needed(rocks, ROCKS_DEFAULT) + compaction_space_needed(rocks, ROCKS_DELETE_LOG);
 }
 
 /* Returns whether automatic compactions are safe. */
@@ -98,7 +109,7 @@ static bool may_compact(struct rocks *rocks)
     /* A compaction would remove the garbage that the test of the purge has to find. */
     if (rocks->is_scratch)
         return false;
-    return rocks_has_space(rocks, all_compaction_bytes(rocks));
+    return rocks_has_space(rocks, all_compaction_space_needed(rocks));
 }
 
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
@@ -110,7 +121,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
 
     rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
     if (error != NULL) { /* the next write to the database will fail too, and report the cause */
-        atomic_store(&rocks->damage_failed, true);
+        atomic_store(&rocks->has_background_failure, true);
         rocksdb_free(error);
     }
     return true;
@@ -124,7 +135,7 @@ void rocks_switch_compactions(struct rocks *rocks)
 
     const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-        if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, 1, &name, &value))
+        if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
             space->compacts[cf] = is_on;
     mutex_unlock(&space->switching);
 }
@@ -133,12 +144,12 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 {
     struct rocks *rocks = rocks_of(engine);
     uint64_t needed = rocks_flush_bytes(rocks) + 2 * bytes; /* rows are written to a log and a table */
-    if (rocks_has_space(rocks, needed + all_compaction_bytes(rocks)))
+    if (rocks_has_space(rocks, needed + all_compaction_space_needed(rocks)))
         return true;
 
-    /* The rows and an automatic compaction must not both count on the same free space. An install fills the disk
-     * faster than the watching thread checks it. So decide at once whether a compaction may still begin, and leave
-     * the space to one that is running. */
+    /* There is no space for both the rows and an automatic compaction, so they must not count on the same free
+     * space. The copy of a slot from another node fills the disk faster than the watching thread checks it. So
+     * decide at once whether a compaction may still begin, and leave the space to one that is running. */
     rocks_switch_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
     return !is_compacting && rocks_has_space(rocks, needed);
@@ -146,27 +157,28 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */
 
-/* The thread that checks the free space. It aborts a manual compaction at the reserve, and switches automatic
- * compactions on and off. */
-static void watch(void *arg)
+/* The main function of the thread that checks the free space, until rocks_space_stop. It aborts a manual compaction
+ * when only the reserve is left, switches automatic compactions on and off, and lets rocks_levels.c adjust the sizes
+ * of levels. */
+static void watch_free_space(void *arg)
 {
     struct rocks *rocks = arg;
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->lock);
     for (unsigned checks = 1; !space->must_end; checks++) {
-        bool is_compacting = space->is_watching && !space->has_stopped;
-        if (is_compacting && !rocks_has_space(rocks, 0)) {
-            space->has_stopped = true;
+        bool is_compacting = space->has_manual_compaction && !space->has_aborted;
+        if (is_compacting && !rocks_has_space(rocks, /* beyond the reserve */ 0)) {
+            space->has_aborted = true;
             rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
 
         /* Do this about every IDLE_MS, although the thread wakes more often during a manual compaction. */
-        if (!space->is_watching || checks % (IDLE_MS / WATCH_MS) == 0) {
+        if (!space->has_manual_compaction || checks % (IDLE_MS / WATCH_MS) == 0) {
             rocks_switch_compactions(rocks);
             rocks_levels_follow_writes(rocks);
         }
 
-        cond_wait_for(&space->changed, &space->lock, space->is_watching ? WATCH_MS : IDLE_MS);
+        cond_wait_for(&space->changed, &space->lock, space->has_manual_compaction ? WATCH_MS : IDLE_MS);
     }
     mutex_unlock(&space->lock);
 }
@@ -175,7 +187,10 @@ static void watch(void *arg)
  * created since this compaction began. */
 enum { BOTTOMMOST_FORCE_OPTIMIZED = 3 };
 
-static void compact(struct rocks *rocks, enum rocks_column_family cf, struct bytes start, struct bytes end)
+/* Compacts the tables with keys from start to end, in all levels, and waits until that is done or aborted. Automatic
+ * compactions may run beside it. */
+static void run_manual_compaction(struct rocks *rocks, enum rocks_column_family cf, struct bytes start,
+                                  struct bytes end)
 {
     rocksdb_compactoptions_t *options = rocksdb_compactoptions_create();
     rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0);
@@ -194,31 +209,32 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
                             struct why *why)
 {
     struct rocks_space *space = &rocks->space;
-    if (!rocks_has_space(rocks, 0))
+    if (!rocks_has_space(rocks, /* beyond the reserve */ 0))
         return rocks_no_space(why);
 
-    /* Have the thread `watch` check the free space while the compaction runs. */
+    /* Have the watching thread check the free space while the compaction runs. */
     mutex_lock(&space->lock);
-    space->is_watching = true;
+    space->has_manual_compaction = true;
     cond_signal(&space->changed);
     mutex_unlock(&space->lock);
 
-    compact(rocks, cf, start, end);
+    run_manual_compaction(rocks, cf, start, end);
 
+    /* To abort the compaction, the thread has disabled all manual ones. Enable them again. */
     mutex_lock(&space->lock);
-    bool was_stopped = space->has_stopped;
-    if (was_stopped) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */
+    bool was_aborted = space->has_aborted;
+    if (was_aborted) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */
         rocksdb_enable_manual_compaction(rocks->db);
-    space->is_watching = space->has_stopped = false;
+    space->has_manual_compaction = space->has_aborted = false;
     mutex_unlock(&space->lock);
-    return was_stopped ? rocks_no_space(why) : OK;
+    return was_aborted ? rocks_no_space(why) : OK;
 }
 
 enum err rocks_flush_if_space(struct rocks *rocks, struct why *why)
 {
     if (!rocks_has_space(rocks, rocks_flush_bytes(rocks)))
         return rocks_no_space(why);
-    return rocks_flush(&rocks->engine, true, why);
+    return rocks_flush(&rocks->engine, /* wait */ true, why);
 }
 
 /* ---- open and close --------------------------------------------------------------------------- */
@@ -233,7 +249,7 @@ void rocks_space_init(struct rocks_space *space)
 enum err rocks_space_start(struct rocks *rocks, struct why *why)
 {
     rocks_switch_compactions(rocks);
-    enum err err = thread_start(&rocks->space.thread, "lethe-space", watch, rocks);
+    enum err err = thread_start(&rocks->space.thread, "lethe-space", watch_free_space, rocks);
     return err == OK ? OK : why_set(why, err, "cannot start a thread");
 }
 

@@ -3,7 +3,11 @@
  *
  * The format is RocksDB's BlockBasedTable in the version that rocks_options.c selects. The file ends with a footer,
  * which points to the metaindex block. If the table has range tombstones, that block points to the block that lists
- * them. Neither block is compressed, and their keys are stored whole. */
+ * them. Neither block is compressed, and their keys are stored whole.
+ *
+ * Terms: A *table* is one of RocksDB's data files. A *range tombstone* is RocksDB's mark that removes a range of
+ * keys. A *block* is a part of the file with a list of *entries*, each a key and a value. A *handle* is the offset
+ * and the size of a block, as two varints. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -16,6 +20,7 @@
 enum {
     HANDLES_BYTES = 40, /* the places of two blocks, with padding */
     FOOTER_BYTES = 1 + HANDLES_BYTES + 4 + 8,
+    OFFSET_BYTES = 4,      /* of each number in the array at the end of a block */
     TRAILER_BYTES = 1 + 4, /* after each block: its compression and its checksum */
     KEY_SUFFIX_BYTES = 8   /* after each key: le64 sequence number << 8 | type */
 };
@@ -39,21 +44,23 @@ static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, 
     return err == OK && got != len ? ERR_CORRUPT : err;
 }
 
-/* Reads the block whose offset and size are in `handle`. *ret_entries is valid until the next read. */
+/* Reads and verifies the block that `handle` points to, and sets *ret_entries to a reader of its entries. That
+ * reader is valid until the next read of the file. */
 static enum err read_block(struct table_file *file, struct bytes handle, struct reader *ret_entries, struct why *why)
 {
     struct reader place = reader_of(handle);
     uint64_t offset = reader_varint(&place);
     uint64_t len = reader_varint(&place);
-    if (place.failed || len < 4 || len > file->bytes)
+    if (place.failed || len < OFFSET_BYTES || len > file->bytes)
         return ERR_CORRUPT;
 
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);
     if (err != OK)
         return err;
-    /* The entries are followed by an array of le32 offsets, and its length. */
-    struct reader end = reader_of(bytes_of(file->read.data + len - 4, 4 + TRAILER_BYTES));
-    uint64_t array_bytes = 4 * (reader_le32(&end) + UINT64_C(1));
+    /* A block ends with an array of le32 offsets and their le32 count, which are not needed here. The trailer
+     * follows: u8 compression, and le32 checksum, the low half of the block's hash. */
+    struct reader end = reader_of(bytes_of(file->read.data + len - OFFSET_BYTES, OFFSET_BYTES + TRAILER_BYTES));
+    uint64_t array_bytes = OFFSET_BYTES * (reader_le32(&end) + UINT64_C(1));
     bool is_compressed = reader_u8(&end) != 0;
     bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->read.data, len), 0);
 
@@ -102,6 +109,8 @@ static enum err read_metaindex(struct table_file *file, struct reader *ret_entri
 /* Reads the block of range tombstones. Leaves *ret_entries empty if the table has none. */
 static enum err read_tombstones(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
+    /* *ret_entries first reads the metaindex block. If that lists no range tombstones, the reader ends up at its
+     * end. */
     struct bytes name, handle;
     enum err err = read_metaindex(file, ret_entries, why);
     if (err != OK)
@@ -113,8 +122,8 @@ static enum err read_tombstones(struct table_file *file, struct reader *ret_entr
     return reader_is_done(ret_entries) ? OK : ERR_CORRUPT;
 }
 
-/* Calls `visit` for each entry of the block of range tombstones. The key of an entry has the start, and its value
- * the end. */
+/* Calls `visit` for each entry of the block of range tombstones. The key of an entry is the start of the range,
+ * followed by le64 (sequence number << 8 | type). Its value is the end of the range. */
 static enum err visit_entries(struct reader *entries, rocks_tombstone_visitor *visit, void *arg)
 {
     struct bytes key, end;

@@ -8,7 +8,11 @@
  *
  * A thread also sleeps when it waits for a lock. Telling that apart from a file read costs time. So a thread does it
  * only for a while after any long sleep: it then times each read individually, and has RocksDB count the blocks read
- * from files. */
+ * from files.
+ *
+ * Terms: The *debt* measures recent slow reads: each adds DEBT_FACTOR times its duration, and the debt shrinks as
+ * time passes. It is stored as the time at which it will be paid off (slow_reads_paid_us). A *section* lasts from a
+ * thread's store_forbid_waiting(true) to its next call of that function. Each thread has a *timer* for its reads. */
 #include "store/rocks.h"
 #include "sys/clock.h"
 
@@ -28,7 +32,7 @@ static _Thread_local struct {
     uint64_t read_us;     /* when the last read ended */
     uint64_t sleeps;      /* the value of thread_block_count after the last slow read */
     uint32_t timed_reads; /* reads that remain to be timed individually */
-} watch;
+} timer;
 
 bool rocks_avoids_files(struct rocks *rocks)
 {
@@ -41,7 +45,7 @@ bool rocks_avoids_files(struct rocks *rocks)
     uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
     uint64_t now_us = paid_us == 0 ? 0 : clock_mono_us();
     if (paid_us > now_us + DEBT_ALLOWED_US) {
-        watch.section = 0;
+        timer.section = 0;
         return true;
     }
 
@@ -50,10 +54,10 @@ bool rocks_avoids_files(struct rocks *rocks)
         atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
 
     /* Start the timer at the first read since store_forbid_waiting, or since files were avoided. */
-    if (watch.section != section) {
-        watch.section = section;
-        watch.sleeps = thread_block_count();
-        watch.read_us = clock_mono_us();
+    if (timer.section != section) {
+        timer.section = section;
+        timer.sleeps = thread_block_count();
+        timer.read_us = clock_mono_us();
     }
     return false;
 }
@@ -61,7 +65,7 @@ bool rocks_avoids_files(struct rocks *rocks)
 /* Returns whether rocks_avoids_files has started the timer since this thread's last store_forbid_waiting. */
 static bool is_timer_running(void)
 {
-    return watch.section != 0 && watch.section == engine_no_wait_section();
+    return timer.section != 0 && timer.section == engine_no_wait_section();
 }
 
 void rocks_time_reads(void)
@@ -69,31 +73,33 @@ void rocks_time_reads(void)
     if (!is_timer_running())
         return;
 
-    uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
-    watch.read_us = now_us;
+    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.read_us;
+    timer.read_us = now_us;
     if (took_us < SLOW_US)
         return;
 
     /* The reads were slow. If the thread has slept in them, time the next ones individually to find out why. */
     uint64_t sleeps = thread_block_count(); /* preemption does not count as a sleep */
-    if (sleeps != watch.sleeps)
-        watch.timed_reads = TIMED_READS;
-    watch.sleeps = sleeps;
+    if (sleeps != timer.sleeps)
+        timer.timed_reads = TIMED_READS;
+    timer.sleeps = sleeps;
 }
 
 bool rocks_begin_timed_read(void)
 {
-    if (watch.timed_reads == 0 || !is_timer_running())
+    if (timer.timed_reads == 0 || !is_timer_running())
         return false;
 
-    watch.timed_reads--;
-    watch.sleeps = thread_block_count();
-    watch.read_us = clock_mono_us();
+    timer.timed_reads--;
+    timer.sleeps = thread_block_count();
+    timer.read_us = clock_mono_us();
     return true;
 }
 
 void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 {
+    /* Add the debt for this read, up to DEBT_MAX_US. The loop repeats if another thread has changed the debt
+     * meanwhile. */
     uint64_t old_us = atomic_load(&rocks->slow_reads_paid_us), paid_us;
     do {
         paid_us = MAX(old_us, now_us) + took_us * DEBT_FACTOR;
@@ -103,9 +109,9 @@ void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)
 {
-    uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
+    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.read_us;
 
     /* Only a slow read that has used a file, and in which the thread has slept, is the fault of the disk. */
-    if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != watch.sleeps)
+    if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != timer.sleeps)
         rocks_add_slow_read(rocks, took_us, now_us);
 }

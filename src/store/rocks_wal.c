@@ -17,7 +17,11 @@
  *
  * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have
  * such a gap, since a flush first syncs the log. So it is the same in both column families. A read-only open stops at
- * such a gap. If the database passes the checks in that state, a start cuts the log there. */
+ * such a gap. If the database passes the checks in that state, a start cuts the log there.
+ *
+ * Terms: A *batch* is one atomic write of rows. A *table* is one of RocksDB's data files. A *column family* (`cf`)
+ * is a part of the database with tables of its own: one has the delete log, the other all remaining rows. To *cut*
+ * the log is to truncate its files after some batch. */
 #include <inttypes.h>
 
 #include "store/internal.h"
@@ -33,29 +37,31 @@ static void marker_key(struct rocks_key *ret, uint64_t number)
 
 void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t number)
 {
-    struct rocks_key previous, own;
+    struct rocks_key previous, current;
     marker_key(&previous, number - 1);
-    marker_key(&own, number);
+    marker_key(&current, number);
 
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        /* A single delete vanishes together with its row in a flush. An ordinary one would leave a tombstone for each
-         * batch in the tables. */
+        /* Remove the previous marker with RocksDB's SingleDelete, which vanishes together with its row in a flush.
+         * An ordinary delete would leave a tombstone for each batch in the tables. Batch 1 adds marker 0 instead. */
         if (number > 1)
             rocksdb_writebatch_singledelete_cf(batch, rocks->handles[cf], (const char *)previous.data, previous.len);
         else
             rocksdb_writebatch_put_cf(batch, rocks->handles[cf], (const char *)previous.data, previous.len, "", 0);
-        rocksdb_writebatch_put_cf(batch, rocks->handles[cf], (const char *)own.data, own.len, "", 0);
+        rocksdb_writebatch_put_cf(batch, rocks->handles[cf], (const char *)current.data, current.len, "", 0);
     }
 }
 
 uint64_t rocks_batch_number(struct bytes batch)
 {
-    /* A batch ends with the key of its marker, and one byte for the length of the empty value. */
+    /* A batch ends with the key of its marker (rocks_mark_batch), and one byte for the length of the empty value.
+     * All markers have keys of the same length, so marker 0 serves to measure it. */
     struct rocks_key marker;
     marker_key(&marker, 0);
     if (batch.len <= marker.len)
         return 0;
 
+    /* The first byte of the key is its family. */
     const uint8_t *key = batch.data + batch.len - 1 - marker.len;
     uint64_t number;
     bool is_marker = key[0] == STORE_DEFAULT && key_batch_marker_parse(bytes_of(key + 1, marker.len - 1), &number);
@@ -74,7 +80,7 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
     struct rocks_key first, end;
     marker_key(&first, 0);
     marker_key(&end, UINT64_MAX);
-    rocksdb_readoptions_t *options = rocks_scan_options_new(NULL);
+    rocksdb_readoptions_t *options = rocks_scan_options_new(/* snapshot */ NULL);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)end.data, end.len);
     rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(rocks->db, options, rocks->handles[cf]);
 
@@ -84,6 +90,8 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
     for (; err == OK && rocksdb_iter_valid(rows); rocksdb_iter_next(rows)) {
         size_t len;
         const char *key = rocksdb_iter_key(rows, &len);
+
+        /* The markers come in ascending order, so each is the highest so far. The first byte of a key is its family. */
         if (!key_batch_marker_parse(bytes_of(key + 1, len - 1), &ret->highest))
             err = ERR_CORRUPT;
         if (ret->count == 0)
@@ -155,8 +163,9 @@ enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_
     if (rocks->has_gap)
         return rocks_make_cut(&rocks->gap_cut, why);
 
-    /* RocksDB skips a damaged end by itself, so this cut is only planned, to see whether there is one. RocksDB always
-     * has a file for the next batch: if there is none, another program has removed it. */
+    /* Without a gap, nothing needs to be cut: RocksDB skips a damaged end by itself. The cut is only planned, to see
+     * whether there is such an end. The log is not intact either if it has no file, because RocksDB always has one
+     * for the next batch. */
     struct rocks_wal_cut cut;
     enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
     *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;

@@ -4,7 +4,12 @@
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
  * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
- * find where a batch ends. */
+ * find where a batch ends.
+ *
+ * Terms: A *batch* is one atomic write of rows. Batches are numbered, by a row in each that is called its *marker*
+ * (rocks_wal.c). A *cut* truncates the log so that it ends with a given batch. A *preview* is a temporary directory
+ * that shows the log as it would be after a cut, while the real files stay unchanged. A *table* is one of RocksDB's
+ * data files. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -33,7 +38,7 @@ static int compare_numbers(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* Lists the paths of the files, oldest first. */
+/* Lists the paths of the write-ahead log's files, oldest first. */
 static enum err list_files(const char *db_path, struct file_names *ret, struct why *why)
 {
     enum err err = file_list(db_path, ret, why);
@@ -94,8 +99,9 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
     if (rocks_has_space(rocks, 2 * wal_bytes))
         return OK;
 
-    /* The rows must stay in the old files. RocksDB syncs only the files that it has written itself, so a power cut
-     * could lose the end of an old file and keep later batches that were synced. */
+    /* There is no space for these tables, so the rows must stay in the old files of the log. Sync those files:
+     * RocksDB syncs only the files that it has written itself, so a power cut could lose the end of an old file and
+     * keep later batches that were synced. */
     struct file_names files = {0};
     enum err err = list_files(rocks->path, &files, why);
     for (size_t i = 0; err == OK && i < files.count; i++)
@@ -170,8 +176,9 @@ static enum err read_record(struct wal_reader *reader, struct why *why)
     }
 }
 
-/* Sets *ret_bytes to the length of the file's first batches, as long as they are intact and not after last_batch. */
-static enum err find_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
+/* Sets *ret_bytes to how much of the file a cut after last_batch keeps: its batches up to the first one that is
+ * damaged or has a higher number. 0 means that it keeps none. */
+static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
 {
     struct wal_reader reader = {.record = BUF_INIT};
     enum err err = file_open(path, O_RDONLY, 0, &reader.fd, why);
@@ -197,7 +204,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->path, &ret->files, why);
 
-    /* Go back from the newest file to the first one with a batch that stays. Older files are left alone: they may end
+    /* Go back from the newest file, until a file has a batch that stays. Older files are left alone: they may end
      * with batches that an earlier start has skipped, whose numbers were used again. */
     ret->last_file = ret->files.count;
     while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
@@ -205,7 +212,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
         uint64_t bytes;
         err = file_size(path, &bytes, why);
         if (err == OK)
-            err = find_prefix(path, last_batch, &ret->last_file_bytes, why);
+            err = measure_kept_prefix(path, last_batch, &ret->last_file_bytes, why);
         if (err == OK && ret->last_file_bytes < bytes)
             ret->removes_bytes = true;
     }
@@ -236,7 +243,8 @@ static enum err truncate_file(const char *path, uint64_t bytes, struct why *why)
 
 enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 {
-    /* The newest file goes first, so that a crash between two files only leaves a longer log. */
+    /* The last file that keeps anything is shortened, and all newer ones are emptied. The newest goes first, so that
+     * a crash between two files only leaves a longer log. */
     enum err err = OK;
     for (size_t i = cut->files.count; err == OK && i > cut->last_file; i--) {
         bool is_last_file = i - 1 == cut->last_file;
@@ -247,8 +255,8 @@ enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 
 /* ---- trying a cut ------------------------------------------------------------------------------- */
 
-/* Copies the first `bytes` of a file to a file in memory that has no name, so that its payloads end with this process.
- * Closes *fd, and replaces it with the descriptor of the copy. */
+/* Copies the first `bytes` of a file to a file in memory. That copy has no name, so the messages in it cannot
+ * outlast this process. Closes *fd, and replaces it with the descriptor of the copy. */
 static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
@@ -269,7 +277,8 @@ static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
     return err;
 }
 
-/* Adds file i of the log to the preview, as a link to a descriptor of this process. */
+/* Adds file i of the log to the preview, as a link to a descriptor of this process. For the file in which the cut
+ * falls, that descriptor is a shortened copy in memory. */
 static enum err add_to_preview(struct rocks_wal_preview *preview, const struct rocks_wal_cut *cut, size_t i,
                                struct why *why)
 {
@@ -296,8 +305,8 @@ static enum err add_to_preview(struct rocks_wal_preview *preview, const struct r
 
 enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why)
 {
-    /* The data directory must not change, and its disk may be full. Containers without a writable /tmp have
-     * /dev/shm. */
+    /* The preview is in /dev/shm, because the data directory must not change, and its disk may be full. Even
+     * containers without a writable /tmp have /dev/shm. */
     char dir[] = "/dev/shm/lethe-wal-XXXXXX";
     *ret = (struct rocks_wal_preview){0};
     if (mkdtemp(dir) == NULL)

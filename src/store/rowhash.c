@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hashes of rows, from which the digest of a slot is computed. Replicas compare them, so they are a stable format,
- * independent of how rows are stored. A row is converted to a sequence of little-endian numbers, in which every
- * string is replaced by its length and hash. This sequence has a limited size, needs no allocation, and differs for
- * different rows. Each kind of row is hashed with its own KEY_* constant. The hash of a message includes its salt,
- * so the totals reveal nothing about the text of deleted messages. */
+/* Hashes of rows, from which the *digest* of a slot (shard) is computed: one hash of its whole state. Replicas
+ * compare them, so they are a stable format, independent of how rows are stored. rows.h describes the fields of the
+ * rows.
+ *
+ * A row is converted to a sequence of little-endian numbers, in which every string is replaced by its length and
+ * hash. This sequence has a limited size, needs no allocation, and differs for different rows. Each kind of row is
+ * hashed with its own SEED_* constant. The hash of a message includes its salt, which is random. So the sums of such
+ * hashes that the rows keep (struct totals) reveal nothing about the text of deleted messages. */
 #define OPENSSL_API_COMPAT 10101 /* SHA256_Init allocates nothing and takes no lock, unlike its successor */
 #include <openssl/sha.h>
 
@@ -11,15 +14,15 @@
 #include "base/check.h"
 #include "store/rows.h"
 
-#define KEY_SLICE 0x4c65746865536c63ull /* constants of the format: never change */
-#define KEY_MESSAGE 0x4c657468654d7367ull
-#define KEY_CHANNEL 0x4c6574686543686eull
-#define KEY_DELETED 0x4c65746865446c64ull
-#define KEY_DELETE_RECORD 0x4c65746865446c52ull
-#define KEY_DEDUP 0x4c65746865447570ull
-#define KEY_USER_CHANNEL 0x4c65746865557343ull
-#define KEY_DELETE_JOB 0x4c65746865557344ull
-#define KEY_PROOF 0x4c65746865507266ull
+#define SEED_STRING 0x4c65746865536c63ull /* constants of the format: never change */
+#define SEED_MESSAGE 0x4c657468654d7367ull
+#define SEED_CHANNEL 0x4c6574686543686eull
+#define SEED_DELETED 0x4c65746865446c64ull
+#define SEED_DELETE_RECORD 0x4c65746865446c52ull
+#define SEED_DEDUP 0x4c65746865447570ull
+#define SEED_USER_CHANNEL 0x4c65746865557343ull
+#define SEED_DELETE_JOB 0x4c65746865557344ull
+#define SEED_PROOF 0x4c65746865507266ull
 
 /* The bytes to be hashed for one row. */
 struct hash_input {
@@ -41,10 +44,10 @@ static void add_hash(struct hash_input *input, struct hash128 hash)
 }
 
 /* Adds a string of any length, as its length and its hash. */
-static void add_slice(struct hash_input *input, struct bytes bytes)
+static void add_string(struct hash_input *input, struct bytes bytes)
 {
     add_number(input, bytes.len);
-    add_hash(input, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, KEY_SLICE));
+    add_hash(input, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, SEED_STRING));
 }
 
 /* Adds a bit mask of the fields that are present, and then each of them. */
@@ -58,7 +61,7 @@ FIELDS_INLINE void add_fields(struct hash_input *input, struct fields fields)
         if (fields.table[i].type == FIELD_NUMBER)
             add_number(input, fields_number(fields, i));
         else
-            add_slice(input, fields_content(fields, i));
+            add_string(input, fields_content(fields, i));
     }
 }
 
@@ -69,36 +72,38 @@ static void add_totals(struct hash_input *input, const struct totals *totals)
 }
 
 /* Begins the input of a row with its slot and its channel. */
-static void begin(struct hash_input *input, uint32_t slot, struct channel channel)
+static void begin_input(struct hash_input *input, uint32_t slot, struct channel channel)
 {
     input->len = 0;
     add_number(input, (uint64_t)slot << 8 | channel.type);
-    add_slice(input, channel.id);
+    add_string(input, channel.id);
 }
 
-/* Returns the hash of the input. `key` is the KEY_* constant of the kind of row. */
-static struct hash128 end(const struct hash_input *input, uint64_t key)
+/* Returns the hash of the input. `seed` is the SEED_* constant of the kind of row. */
+static struct hash128 hash_of_input(const struct hash_input *input, uint64_t seed)
 {
-    return hash128_of(bytes_of(input->data, input->len), key);
+    return hash128_of(bytes_of(input->data, input->len), seed);
 }
 
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row)
 {
     struct hash_input input;
-    begin(&input, slot, channel);
+    begin_input(&input, slot, channel);
     add_number(&input, seq);
     add_number(&input, row->message_id);
     add_number(&input, row->timestamp_ms);
     add_fields(&input, message_fields(&row->body));
+
+    /* Only an edited message has the log index of an edit. */
     if (row->edit.log_index != 0)
         add_number(&input, row->edit.log_index);
-    return end(&input, KEY_MESSAGE);
+    return hash_of_input(&input, SEED_MESSAGE);
 }
 
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row)
 {
     struct hash_input input;
-    begin(&input, slot, channel);
+    begin_input(&input, slot, channel);
     add_number(&input, row->log_index);
     add_number(&input, row->created_ms);
     add_number(&input, row->last_seq);
@@ -108,8 +113,8 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_number(&input, row->deleted_bytes);
     add_number(&input, row->delete_version);
     add_number(&input, row->number);
-    add_slice(&input, row->retention);
-    add_slice(&input, row->skipped);
+    add_string(&input, row->retention);
+    add_string(&input, row->skipped);
     add_number(&input, row->edited_count);
     add_number(&input, row->import_position.time_ms);
     add_number(&input, row->import_position.count);
@@ -120,24 +125,24 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_number(&input, row->forgotten.generation);
     add_number(&input, row->forgotten.id.low);
     add_number(&input, row->forgotten.id.high);
-    return end(&input, KEY_CHANNEL);
+    return hash_of_input(&input, SEED_CHANNEL);
 }
 
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
     struct hash_input input;
-    begin(&input, slot, channel);
+    begin_input(&input, slot, channel);
     add_number(&input, row->start);
     add_number(&input, row->end);
     add_totals(&input, &row->before_start);
     add_totals(&input, &row->at_end);
-    return end(&input, KEY_DELETED);
+    return hash_of_input(&input, SEED_DELETED);
 }
 
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row)
 {
     struct hash_input input;
-    begin(&input, slot, row->channel);
+    begin_input(&input, slot, row->channel);
     add_number(&input, row->log_index);
     add_number(&input, row->deleted_at_ms);
     add_number(&input, row->deleted_count);
@@ -145,15 +150,15 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_fields(&input, delete_origin_fields(&row->origin));
     add_number(&input, row->ranges_count);
 
-    /* The record of a forgotten channel has a trace in place of the name. */
+    /* The record of a forgotten channel, whose name was removed, identifies it by a trace instead. */
     if (row->channel.id.len == 0) {
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
-        add_slice(&input, row->trace.token_prefix);
-        add_slice(&input, row->trace.foreign_consumers);
+        add_string(&input, row->trace.token_prefix);
+        add_string(&input, row->trace.foreign_consumers);
     }
-    /* The number of ranges has no limit, but the input has. So their hashes are chained, and only the result is
-     * added. */
+    /* The number of ranges has no limit, but the input has a fixed size. So each range is hashed together with the
+     * hash of the ranges before it, and only the last result is added. */
     struct hash128 chain = {0, 0};
     for (uint32_t i = 0; i < row->ranges_count; i++) {
         struct hash_input link;
@@ -161,15 +166,16 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
         add_hash(&link, chain);
         add_number(&link, row->ranges[i].start);
         add_number(&link, row->ranges[i].end);
-        chain = end(&link, KEY_DELETE_RECORD);
+        chain = hash_of_input(&link, SEED_DELETE_RECORD);
     }
 
     add_hash(&input, chain);
-    return end(&input, KEY_DELETE_RECORD);
+    return hash_of_input(&input, SEED_DELETE_RECORD);
 }
 
-/* Uses SHA-256, because XXH3 of a short text can be inverted, and because a sender could craft an XXH3 collision
- * with another sender's id. */
+/* The id lets a slot recognize a retried send. It uses SHA-256 and not XXH3, the hash of the other functions,
+ * because XXH3 of a short text can be inverted, and because a sender could craft an XXH3 collision with another
+ * sender's id. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct hash_input input = {0};
@@ -187,6 +193,7 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
         SHA256_Update(&sha, parts[i].data, parts[i].len);
     SHA256_Final(digest, &sha);
 
+    /* The id is the first 16 bytes of the SHA-256 hash. */
     struct reader reader = reader_of(bytes_of(digest, sizeof(digest)));
     uint64_t high = reader_be64(&reader);
     return (struct hash128){.low = reader_be64(&reader), .high = high};
@@ -196,41 +203,45 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
                               const struct row_dedup *row)
 {
     struct hash_input input;
-    begin(&input, slot, channel);
+    begin_input(&input, slot, channel);
     add_number(&input, generation);
     add_hash(&input, id);
     add_number(&input, row->seq);
     add_number(&input, row->log_index);
     add_number(&input, row->timestamp_ms);
     add_number(&input, row->position);
-    return end(&input, KEY_DEDUP);
+    return hash_of_input(&input, SEED_DEDUP);
 }
 
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row)
 {
     struct hash_input input;
-    begin(&input, slot, channel);
-    add_slice(&input, from_uid);
+    begin_input(&input, slot, channel);
+    add_string(&input, from_uid);
     add_number(&input, row->log_index);
     add_number(&input, row->first_seq);
+
+    /* A row is idle when its user has no message left in the channel. Most rows never were, and end here. */
     if (row->idle_index != 0) {
         add_number(&input, row->idle_index);
         add_number(&input, row->is_idle);
     }
-    return end(&input, KEY_USER_CHANNEL);
+    return hash_of_input(&input, SEED_USER_CHANNEL);
 }
 
 struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row)
 {
     struct hash_input input;
-    begin(&input, slot, (struct channel){0});
+    begin_input(&input, slot, /* no channel */ (struct channel){0});
     add_number(&input, row->log_index);
     add_number(&input, row->changed_index);
     add_number(&input, row->ended_index);
-    add_slice(&input, row->job);
+    add_string(&input, row->job);
     add_fields(&input, selection_fields(&row->selection));
     add_fields(&input, delete_origin_fields(&row->origin));
+
+    /* The state and four flags share one number, with a byte each. */
     add_number(&input, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16 |
                            (uint64_t)row->has_blocked << 24 | (uint64_t)row->awaits_lift << 32);
     add_number(&input, row->began_ms);
@@ -242,23 +253,23 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_number(&input, row->is_partial);
     add_number(&input, row->held_messages);
     add_number(&input, row->channels);
-    add_slice(&input, row->channel_numbers);
+    add_string(&input, row->channel_numbers);
     add_number(&input, row->lists_left_rows);
-    add_slice(&input, row->left_rows);
+    add_string(&input, row->left_rows);
     add_number(&input, row->lists_user_channels);
-    add_slice(&input, row->user_channels);
-    return end(&input, KEY_DELETE_JOB);
+    add_string(&input, row->user_channels);
+    return hash_of_input(&input, SEED_DELETE_JOB);
 }
 
 struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
 {
     struct hash_input input;
-    begin(&input, slot, (struct channel){0});
+    begin_input(&input, slot, /* no channel */ (struct channel){0});
     add_number(&input, row->scope);
     add_number(&input, row->purged);
     add_number(&input, row->log_index);
     add_number(&input, row->time_ms);
     for (uint32_t i = 0; i < row->replicas.count; i++)
         add_number(&input, row->replicas.ids[i]);
-    return end(&input, KEY_PROOF);
+    return hash_of_input(&input, SEED_PROOF);
 }

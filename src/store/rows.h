@@ -1,7 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rows of the store as structs, and the hashes by which replicas compare them. record.c encodes these structs. A
  * struct bytes member does not own its memory: it points into the caller's memory or, in a row that was read, into
- * the store_value or the iterator. */
+ * the store_value or the iterator.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *log index* is the number of an entry in a slot's Raft log.
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - A *delete job* deletes the messages that match a selection, in many channels.
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - An *erasure* is a delete that must be purged at once.
+ * - A channel is *forgotten* when it has been removed together with its name. */
 #ifndef STORE_ROWS_H
 #define STORE_ROWS_H
 
@@ -105,9 +116,10 @@ struct row_delete_record {
     struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
 };
 
-/* Returns whether the record is a *note*: it only records a request whose messages were already gone. Nothing has
- * changed, so readers and consumers do not hear of it. Only a note may have no ranges. An erasure of seqs is never a
- * note, because consumers must confirm it. */
+/* Returns whether the record is a *note*: it only records a client's request whose messages were already gone.
+ * Nothing has changed, so readers and consumers do not hear of it. Only a note may have no ranges. An erasure of
+ * seqs is never a note, because consumers must confirm it. Nor is the record that has removed a forgotten channel
+ * (trace.is_last). */
 static inline bool record_is_note(const struct row_delete_record *record)
 {
     const struct delete_origin *origin = &record->origin;
@@ -115,7 +127,8 @@ static inline bool record_is_note(const struct row_delete_record *record)
     return record->deleted_count == 0 && delete_is_requested(origin) && !erases_seqs && !record->trace.is_last;
 }
 
-/* Whether the record says which seqs it is about, as every record must. */
+/* Returns whether the record says which seqs it is about, as every record must: by its ranges or, in a note, by the
+ * last seq that the request has asked to delete. */
 static inline bool record_has_seqs(const struct row_delete_record *record)
 {
     return record->ranges_count > 0 || (record_is_note(record) && record->origin.demand.last_seq != 0);
@@ -143,8 +156,8 @@ static inline uint64_t user_row_changed_index(const struct row_user_channel *row
     return row->idle_index > row->log_index ? row->idle_index : row->log_index;
 }
 
-/* Returns a number that tells a row of the index of users from the others of its slot, without a name. The number is
- * stored, so this function must not change. */
+/* Returns a number that tells a row of the index of users from the others of its slot, without a name. The log index
+ * fills the low bits, and first_seq those above. The number is stored, so this function must not change. */
 static inline uint64_t user_row_id(const struct row_user_channel *row)
 {
     return row->log_index ^ row->first_seq << MESSAGE_ID_INDEX_BITS;
@@ -201,7 +214,8 @@ struct row_delete_job {
     struct bytes user_channels; /* values of row_channel.number, each as le64 */
 };
 
-/* Returns whether the job selects by user. This works even after the names of the users were removed from the row. */
+/* Returns whether the job selects by user. This works even after the names of the users were removed from the row:
+ * selection.withheld then says that they were there. */
 static inline bool job_has_users(const struct row_delete_job *row)
 {
     return row->selection.from_uid.len > 0 || (row->selection.withheld & SELECTION_FROM_UID) != 0;
@@ -212,6 +226,7 @@ static inline bool job_has_users(const struct row_delete_job *row)
  * channels. */
 static inline bool job_concerns_erasures(const struct row_delete_job *row)
 {
+    /* A job removes the rows of its users only if it has finished, and has selected their messages of any age. */
     bool has_removed_rows = row->state == DELETE_JOB_DONE && job_has_users(row) && row->selection.before_ms == 0;
     return row->erases || has_removed_rows;
 }

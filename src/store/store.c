@@ -4,7 +4,22 @@
  * A new data directory is created in this order: an empty database, the promise file, and then the identity and the
  * start counter in one synced write. So a database without an identity was not completely created, and is created
  * again unless the promise file has promises. In all other cases a missing part means that data was lost or mixed
- * up, and store_open fails with an error that says what to do. */
+ * up, and store_open fails with an error that says what to do.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - The *engine* is the key-value database under the store (engine.h).
+ * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
+ * - The *identity* says to which cluster and node the data directory belongs.
+ * - The *start counter* (`boot`) counts the starts with this directory, and each start has a random *nonce*;
+ *   boot_id, in contrast, identifies a boot of the machine.
+ *
+ * A slot's *promise* is the term, vote and last entry that this node has acknowledged to others. The *promise file*
+ * stores them, so that a start notices if the Raft log has lost them. That file is synced later than the Raft log,
+ * and its *cover* says up to which place in the Raft log it is complete. A slot is *suspect* if it may have lost
+ * acknowledged data that the promise file does not show. The *write-ahead log* (wal) is RocksDB's own log of
+ * numbered batches of rows, and is not the Raft log. STORE_RESYNC is the advice that ends an error message about
+ * lost data. */
 #include "store/store.h"
 
 #include <fcntl.h>
@@ -51,14 +66,15 @@ static enum err check_options(const struct store_options *options, struct why *w
 }
 
 /* ---- identity ----------------------------------------------------------------------------------- */
-static enum err read_row(struct store *store, enum store_family family, const struct store_key *key, struct buf *raw)
+static enum err read_newest_row(struct store *store, enum store_family family, const struct store_key *key,
+                                struct buf *raw)
 {
-    return store->engine->ops->get(store->engine, NULL, family, key_bytes(key), raw);
+    return store->engine->ops->get(store->engine, /* snapshot */ NULL, family, key_bytes(key), raw);
 }
 
-/* Sets `why` for a failed read of a row that store_open needs, and returns the error to report. A wrong checksum
- * becomes ERR_LOG_TOO_SHORT, because the database cannot be trusted. */
-static enum err read_failure(struct why *why, enum err err, const char *what)
+/* Sets `why` for a failed read of `what`, which store_open needs, and returns the error to report. A wrong checksum
+ * becomes ERR_LOG_TOO_SHORT, the code for any loss of data that is found at a start. */
+static enum err explain_read_failure(struct why *why, enum err err, const char *what)
 {
     if (err == ERR_CORRUPT)
         return why_set(why, ERR_LOG_TOO_SHORT, "%s is damaged; " STORE_RESYNC, what);
@@ -77,7 +93,7 @@ static enum err decode_identity(struct bytes key, struct bytes value, struct sto
     if (err == ERR_WRONG_FORMAT)
         return why_set(why, err, "the data has format %u, this version knows %d: run the version that wrote it",
                        ret->format, STORE_FORMAT);
-    return err == OK ? OK : read_failure(why, err, "the identity of this data");
+    return err == OK ? OK : explain_read_failure(why, err, "the identity of this data");
 }
 
 /* Reads store->identity. Returns ERR_NOT_FOUND if the database has no identity. */
@@ -87,11 +103,11 @@ static enum err read_identity(struct store *store, struct why *why)
     struct buf raw = BUF_INIT;
     key_identity(&key);
 
-    enum err err = read_row(store, STORE_DEFAULT, &key, &raw);
+    enum err err = read_newest_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = decode_identity(key_bytes(&key), buf_bytes(&raw), &store->identity, why);
     else if (err != ERR_NOT_FOUND)
-        err = read_failure(why, err, "the identity of this data");
+        err = explain_read_failure(why, err, "the identity of this data");
 
     buf_done(&raw);
     return err;
@@ -125,18 +141,18 @@ static enum err read_boot(struct store *store, struct why *why)
     struct buf raw = BUF_INIT;
     key_boot(&key);
 
-    enum err err = read_row(store, STORE_DEFAULT, &key, &raw);
+    enum err err = read_newest_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = record_boot_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
     buf_done(&raw);
 
     if (err == ERR_NOT_FOUND) /* the start counter is written with the identity, so it must exist */
         err = ERR_CORRUPT;
-    return err == OK ? OK : read_failure(why, err, "the boot number");
+    return err == OK ? OK : explain_read_failure(why, err, "the boot number");
 }
 
 /* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
-static void begin_start(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
+static void record_start_in(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
 {
     static const uint8_t none[STORE_NONCE_BYTES];
 
@@ -167,11 +183,11 @@ static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_
     }
 
     key_boot(&key);
-    begin_start(&store->identity, nonce);
+    record_start_in(&store->identity, nonce);
     record_boot_encode(&batch->value, key_bytes(&key), &store->identity);
     store_batch_put(batch, STORE_DEFAULT, &key);
 
-    enum err err = store_write(store, batch, true, why);
+    enum err err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);
     return err;
 }
@@ -188,13 +204,14 @@ void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t 
 }
 
 /* ---- promises ----------------------------------------------------------------------------------- */
-static bool is_zero(const struct promise_row *row)
+static bool promises_nothing(const struct promise_row *row)
 {
     return row->term == 0 && row->vote == 0 && row->last_index == 0 && row->last_term == 0;
 }
 
-/* Returns whether the stored state is behind the promise. Logs are compared as in Raft: by the term of the last
- * entry, then by its index. A lost term or vote also counts, because the node could vote twice. */
+/* Returns whether the Raft state on disk, and the last entry of the Raft log, are behind the promise. Logs are
+ * compared as in Raft: by the term of the last entry, then by its index. A lost term or vote also counts, because
+ * the node could vote twice. */
 static bool is_behind(const struct promise_row *promised, const struct raftlog_state *state, uint64_t last_index,
                       uint64_t last_term)
 {
@@ -214,14 +231,15 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     uint64_t last_index, last_term;
 
     promise_get(store->promise, slot, &promised);
-    if (is_zero(&promised))
+    if (promises_nothing(&promised))
         return OK;
 
+    /* A slot without a stored term and vote is compared with zeros. */
     enum err err = store_get_hard_state(store, slot, &state);
     if (err == OK || err == ERR_NOT_FOUND)
         err = store_log_last(store, slot, &last_index, &last_term);
     if (err != OK)
-        return read_failure(why, err, "the Raft log");
+        return explain_read_failure(why, err, "the Raft log");
 
     if (is_behind(&promised, &state, last_index, last_term))
         return why_set(why, ERR_LOG_TOO_SHORT,
@@ -239,18 +257,19 @@ static enum err check_promises(struct store *store, struct why *why)
     return err;
 }
 
-/* Sets *ret to whether the log of any slot is behind its promise, or damaged. Fails only if the disk cannot be read. */
-static enum err find_behind(struct store *store, bool *ret, struct why *why)
+/* Sets *ret to whether the Raft log of any slot is behind its promise, or damaged. Fails only if the disk cannot be
+ * read. */
+static enum err find_slot_behind(struct store *store, bool *ret, struct why *why)
 {
-    struct why own = {0};
-    enum err err = check_promises(store, &own);
+    struct why check_why = {0};
+    enum err err = check_promises(store, &check_why);
     *ret = err != OK;
-    return err == ERR_DISK_FAILED ? why_set(why, err, "%s", own.text) : OK;
+    return err == ERR_DISK_FAILED ? why_set(why, err, "%s", check_why.text) : OK;
 }
 
-/* Sets *ret to whether the log may have lost acknowledged data without the promise file showing it. That is possible if
- * the log or the promise file is missing. It is also possible if the log has lost data, and a power cut may also have
- * removed the last second of writes to the promise file. */
+/* Sets *ret to whether the slots are suspect: the Raft log may have lost acknowledged data without the promise file
+ * showing it. That is possible if the Raft log or the promise file is missing. It is also possible if the Raft log
+ * has lost data, and a power cut may also have removed the last second of writes to the promise file. */
 static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
 {
     *ret = store->promise == NULL || store->log == NULL;
@@ -261,12 +280,13 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
      * cleanly. */
     struct promise_cover cover = promise_get_cover(store->promise);
     bool is_same_boot = boot_id != 0 && cover.boot_id == boot_id;
-    bool has_stopped_cleanly = cover.place == UINT64_MAX;
+    bool has_stopped_cleanly = cover.place == COVER_WHOLE_LOG;
     if (is_same_boot || has_stopped_cleanly)
         return OK;
 
-    /* After a power cut, the file may lack the promises for the part of the log that follows cover.place. So it
-     * cannot show a loss in that part. */
+    /* After a power cut, the promise file may lack the promises for the part of the Raft log that follows
+     * cover.place, so it cannot show a loss there. There may be such a loss if damage reaches into that part, or if
+     * the log ends before it. */
     struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
     *ret = places.damaged_to > cover.place || places.end < cover.place;
@@ -275,7 +295,7 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
 
     /* A log that is behind its promises may have lost more than they show. If it was behind at the last start too,
      * that is no new loss. */
-    return cover.was_behind ? OK : find_behind(store, ret, why);
+    return cover.was_behind ? OK : find_slot_behind(store, ret, why);
 }
 
 enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
@@ -284,9 +304,10 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
     struct bytes bytes;
 
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     store_value_done(&value);
 
+    /* A read-only store could not write the mark when it was opened, and has it only in memory. */
     *ret = err == OK || (store->read_only && store->is_suspect);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -297,7 +318,7 @@ enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
     struct bytes bytes;
 
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     *ret = err == OK && bytes.len == 1 && bytes.data[0] == STORE_SUSPECT_ALL;
 
     store_value_done(&value);
@@ -316,7 +337,8 @@ static bool has_lost_all_promises(struct store *store, uint32_t slot)
     return err != OK || was_lost;
 }
 
-/* Sets STORE_SLOT_SUSPECT in all slots, durably. */
+/* Marks all slots as suspect, durably. The value of the mark says whether all promises may be lost, or only the last
+ * ones. */
 static enum err write_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
@@ -325,7 +347,7 @@ static enum err write_suspect(struct store *store, struct why *why)
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, bytes_of(&mark, 1));
     }
 
-    enum err err = store_write(store, batch, true, why);
+    enum err err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);
     return err;
 }
@@ -338,7 +360,8 @@ static bool is_after_promise(const struct raftlog_entry *entry, const struct pro
     return entry->index > promised->last_index;
 }
 
-/* Raises the slot's promise to the term, vote and last entry in its log, even if that entry follows a lost one. */
+/* Raises the slot's promise, in memory, to the term, vote and last entry that its Raft log has, even if that entry
+ * follows a lost one. It never lowers the promise. */
 static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
 {
     struct promise_row row;
@@ -349,12 +372,14 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     promise_get(store->promise, slot, &row);
     raftlog_get_state(store->log, slot, &state);
 
+    /* Take over a newer term with its vote, or a vote in the promised term if the promise has none. */
     bool may_add_vote = state.term == row.term && row.vote == 0;
     if (state.term > row.term || may_add_vote) {
         row.term = state.term;
         row.vote = state.vote;
     }
 
+    /* If the last entry is missing or damaged, the promised entry stays. Only a failure of the disk is an error. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
@@ -367,8 +392,8 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     return err == ERR_DISK_FAILED ? why_set(why, err, "cannot read the Raft log of slot %u", slot) : OK;
 }
 
-/* Brings the promise file up to date with the whole log, and records in the file that it is (struct promise_cover). The
- * log must already be synced. */
+/* At a start, brings the promise file up to date with the whole Raft log, and then writes a cover that says so. The
+ * Raft log must already be synced. */
 static enum err cover_log(struct store *store, const struct store_options *options, struct why *why)
 {
     struct raftlog_places places;
@@ -386,7 +411,7 @@ static enum err cover_log(struct store *store, const struct store_options *optio
     raftlog_get_places(store->log, &places);
     struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
     if (options->accept_short_log)
-        err = find_behind(store, &cover.was_behind, why);
+        err = find_slot_behind(store, &cover.was_behind, why);
     if (err == OK)
         err = promise_write_cover(store->promise, cover, why);
     return err == OK ? store->engine->ops->sync_promise(store->engine, why) : err;
@@ -397,22 +422,23 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     struct raftlog_places places;
     struct promise_cover cover = promise_get_cover(store->promise);
     raftlog_get_places(store->log, &places);
-    uint64_t place = is_last ? UINT64_MAX : places.synced; /* UINT64_MAX: the file covers the whole log */
+    uint64_t place = is_last ? COVER_WHOLE_LOG : places.synced;
 
     enum err err = promise_sync(store->promise, why);
     if (err != OK || place == cover.place)
         return err;
 
     /* The cover is written after the sync, so it never claims too much. If a power cut loses it, the older cover is
-     * still true. So only the last one is synced. */
+     * still true. So the cover itself is synced only before the store is closed. */
     cover.place = place;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
 
 /* ---- the write-ahead log ------------------------------------------------------------------------ */
-/* Checks that the database has all batches up to the last one that was synced. Later batches may be missing, as after a
- * power cut: nothing relies on them, and the Raft log still has their entries. `promise` may be NULL. */
+/* Checks that the database has all batches up to the last one that was synced, and sets *ret_last to the number of
+ * its last batch. Later batches may be missing, as after a power cut: nothing relies on them, and the Raft log still
+ * has their entries. `promise` may be NULL. */
 static enum err check_batches(struct engine *engine, struct promise *promise, uint64_t *ret_last, struct why *why)
 {
     enum err err = engine->ops->read_last_batch(engine, ret_last, why);
@@ -427,8 +453,9 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Opens the database read-only, and runs check_batches. Only if it passes, a gap in the write-ahead log is cut. So
- * RocksDB never writes tables from a log that has not passed, and such a log stays as it is. */
+/* Opens the database read-only, and checks that its write-ahead log has all synced batches. If so, and if that log
+ * has a gap after them, truncates it at the gap. A log that fails the check stays as it is, and RocksDB never writes
+ * tables from it. *ret_is_intact is set to false if the log was damaged or missing, but lacks no synced batch. */
 static enum err check_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                           struct why *why)
 {
@@ -437,15 +464,17 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     read_only.read_only = true;
     bool has_promise = engine->ops->has_promise(engine);
 
-    /* The promise file is created last. Without it, the database may be unfinished, and open_all decides. */
-    enum err err = engine->ops->open(engine, &read_only, false, has_promise ? why : NULL);
+    /* The promise file is created after the database. Without that file, the database may be unfinished, so a
+     * failure to open it is not reported here: open_all deals with it. */
+    enum err err = engine->ops->open(engine, &read_only, /* create */ false, has_promise ? why : NULL);
     if (!has_promise && rocks_of(engine)->has_gap) /* only that file can show that no synced batch follows the gap */
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
     if (err != OK)
         return has_promise ? err : OK;
 
-    /* Until the first flush, the identity too is only in the write-ahead log. */
+    /* The identity may be unreadable, because it too is only in the write-ahead log until the first flush.
+     * promise_open then does not check whose file it is. */
     const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
     if (has_promise)
         err = promise_open(engine, identity, &store->promise, why);
@@ -461,11 +490,13 @@ static enum err check_wal(struct store *store, const struct store_options *optio
  * repeats the check, and reports all other problems. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
-    /* The files must not change during the check. A copy of a data directory may have no lock file. */
+    /* The files must not change during the check, so take the lock. Other errors are ignored, because a copy of a
+     * data directory may have no lock file. */
     int lock_fd = -1;
     if (store_lock(options->dir, &lock_fd, why) == ERR_LOCKED)
         return ERR_LOCKED;
 
+    /* A temporary store, with only what check_wal needs. */
     struct store store = {.engine = rocks_new(options->dir)};
     enum err err = store.engine->ops->has_database(store.engine) ? check_wal(&store, options, ret_is_intact, why) : OK;
 
@@ -509,6 +540,7 @@ enum err store_lock(const char *dir, int *ret_fd, struct why *why)
     return OK;
 }
 
+/* Reads the applied position of each slot into store->applied, which keeps them in memory. */
 static enum err load_applied(struct store *store, struct why *why)
 {
     uint32_t slots = store->identity.slot_count;
@@ -516,20 +548,22 @@ static enum err load_applied(struct store *store, struct why *why)
 
     store->applied = alloc_array(slots, sizeof(*store->applied));
     for (uint32_t slot = 0; err == OK && slot < slots; slot++)
-        err = store_get_applied(store, NULL, slot, &store->applied[slot]);
-    return err == OK ? OK : read_failure(why, err, "an applied position");
+        err = store_get_applied(store, /* snapshot */ NULL, slot, &store->applied[slot]);
+    return err == OK ? OK : explain_read_failure(why, err, "an applied position");
 }
 
-/* Returns whether the family STORE_DEFAULT has a row, or cannot be read. */
-static bool has_any_row(struct store *store)
+/* Returns whether the family STORE_DEFAULT has a row, or cannot be read. Lethe writes the identity first, so a
+ * database with such a row but no identity was not created by Lethe. */
+static bool has_row_in_default_family(struct store *store)
 {
-    static const uint8_t last[] = {0xff, 0xff, 0xff};
+    static const uint8_t above_all_keys[] = {0xff, 0xff, 0xff};
     const struct engine_ops *ops = store->engine->ops;
-    struct engine_iter *iter =
-        ops->iter_new(store->engine, NULL, STORE_DEFAULT, bytes_of_string(""), bytes_of(last, sizeof(last)), false);
+    struct engine_iter *iter = ops->iter_new(store->engine, /* snapshot */ NULL, STORE_DEFAULT, bytes_of_string(""),
+                                             bytes_of(above_all_keys, sizeof(above_all_keys)), /* is_scan */ false);
 
     ops->iter_first(iter);
-    while (iter->valid && key_batch_marker_parse(iter->key, &(uint64_t){0})) /* these are the engine's own rows */
+    while (iter->valid &&
+           key_batch_marker_parse(iter->key, &(uint64_t){0})) /* the engine numbers its batches with these */
         ops->iter_next(iter);
 
     bool has = iter->valid;
@@ -544,7 +578,7 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
     if (!engine->ops->has_promise(engine))
         return OK;
 
-    enum err err = promise_open(engine, NULL, &promise, why);
+    enum err err = promise_open(engine, /* identity */ NULL, &promise, why);
     if (err != OK)
         return err;
     bool is_empty = promise_is_empty(promise);
@@ -557,12 +591,13 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
                    "not; " STORE_RESYNC);
 }
 
-/* Creates the identity of a database that is new or was not completely created. */
+/* Sets store->identity from the options and creates the promise file, for a database that is new or was not
+ * completely created. write_boot stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
-    if (has_any_row(store))
+    if (has_row_in_default_family(store))
         return why_set(why, ERR_WRONG_FORMAT, "the database was not created by Lethe");
 
     store->identity = (struct store_identity){.format = STORE_FORMAT,
@@ -597,9 +632,11 @@ static enum err open_identity(struct store *store, struct store_options *options
     if (err == OK)
         err = read_boot(store, why);
 
+    /* A Raft log that has lost entries is acceptable only if other nodes have the data too. */
     if (err == OK && options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, options->accept_short_log);
 
+    /* A database with an identity must have a promise file. */
     if (err != OK || engine->ops->has_promise(engine))
         return err;
     if (!options->accept_short_log)
@@ -618,10 +655,11 @@ static enum err open_engine(struct engine *engine, const struct store_options *o
     if (!is_there && (!options->create || options->read_only))
         return why_set(why, ERR_NOT_FOUND, "there is no database in '%s'", engine->name);
 
-    return engine->ops->open(engine, options, !is_there, why);
+    return engine->ops->open(engine, options, /* create */ !is_there, why);
 }
 
-/* Does the writes of a start, after all checks have passed. */
+/* Does the writes of a start, after all checks have passed: marks suspect slots, replaces a missing promise file,
+ * counts the start, and brings the promise file up to date. */
 static enum err record_start(struct store *store, const struct store_options *options, struct why *why)
 {
     enum err err = OK;
@@ -636,7 +674,8 @@ static enum err record_start(struct store *store, const struct store_options *op
             err = promise_open(store->engine, &store->identity, &store->promise, why);
     }
 
-    /* The checks have passed, so no repair needs the files that are not part of the Raft log. */
+    /* Delete the spare, unfinished and damaged files of the Raft log. The checks have passed, so no repair needs
+     * them. */
     if (err == OK)
         err = raftlog_sweep(store->log, why);
     if (err != OK)
@@ -665,9 +704,10 @@ static enum err open_all(struct store *store, const struct store_options *given,
             err = OK;
     }
 
-    /* A restore may still read a store that has lost batches, because it verifies each slot with its digest. */
+    /* Only a writable store must have all its batches. A restore may read one that has lost some, because it
+     * verifies each slot with a hash of its rows. */
     if (err == OK && !options->read_only)
-        err = check_batches(store->engine, store->promise, &(uint64_t){0}, why);
+        err = check_batches(store->engine, store->promise, /* ret_last, unused */ &(uint64_t){0}, why);
 
     if (err == OK)
         err = load_applied(store, why);
@@ -719,7 +759,8 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
 
     enum err err = open_all(store, options, why);
     store->read_only = options->read_only;
-    /* A flush is due at 3/16 of the memtable budget, shortly before RocksDB would start its own at 1/4. */
+    /* A memtable has the rows that are in no table yet. Writing them out is due at 3/16 of the memory for memtables,
+     * shortly before RocksDB would do it by itself at 1/4. */
     store->flush_bytes = options->memtable_bytes / 16 * 3;
 
     if (err != OK) {
@@ -727,9 +768,10 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
         return err;
     }
 
-    /* After a start on a nearly full disk, the rows of the last run are still in the write-ahead log. */
+    /* Count the write-ahead log as unflushed: after a start on a nearly full disk, it still has the rows of the last
+     * run. */
     struct store_stats stats = {0};
-    engine->ops->stats(engine, true, &stats);
+    engine->ops->stats(engine, /* visits_files */ true, &stats);
     atomic_store(&store->unflushed_bytes, stats.wal_bytes);
 
     *ret_store = store;
@@ -776,7 +818,7 @@ void store_keep_free(struct store *store, uint64_t bytes)
 void store_stats(struct store *store, struct store_stats *ret)
 {
     *ret = (struct store_stats){0};
-    store->engine->ops->stats(store->engine, true, ret);
+    store->engine->ops->stats(store->engine, /* visits_files */ true, ret);
     ret->snapshots = (uint64_t)atomic_load(&store->open_snapshots);
     ret->raft_log_bytes = store->log == NULL ? 0 : raftlog_bytes(store->log);
     ret->writes = atomic_load(&store->writes);
@@ -788,7 +830,7 @@ void store_stats(struct store *store, struct store_stats *ret)
 struct store_sizes store_get_sizes(struct store *store)
 {
     struct store_stats stats = {0};
-    store->engine->ops->stats(store->engine, false, &stats);
+    store->engine->ops->stats(store->engine, /* visits_files */ false, &stats);
     return (struct store_sizes){.live_sst_bytes = stats.live_sst_bytes,
                                 .written_bytes = atomic_load(&store->written_bytes),
                                 .disk_free_bytes = stats.disk_free_bytes,
@@ -806,8 +848,9 @@ uint64_t store_family_bytes(struct store *store, enum store_family family)
     return store->engine->ops->family_bytes(store->engine, family);
 }
 
-/* Returns the error to report for a compaction or a purge that has ended with `err`. If a background error has made it
- * fail, store_poll has the text and the exact code. */
+/* Returns the error to report for a compaction or a purge that has ended with `err`. If the cause is a failure in
+ * one of RocksDB's background threads, `err` is only ERR_DISK_FAILED, and store_poll has the text and the exact
+ * code. */
 static enum err with_background_cause(struct store *store, enum err err, struct why *why)
 {
     if (err != ERR_DISK_FAILED)
@@ -828,7 +871,8 @@ enum err store_compact(struct store *store, enum store_family family, bool *ret_
 
 enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
-    /* After store_stop_compacting, nothing is done, and the purge must not look complete. */
+    /* After store_stop_compacting, nothing is done. *ret_kept must then name a reason, because NULL would mean that
+     * the purge is complete. */
     *ret_kept = "compaction";
     if (atomic_load(&store->is_compacting_over))
         return OK;
@@ -845,12 +889,14 @@ void store_stop_compacting(struct store *store)
 
 enum err store_flush(struct store *store, struct why *why)
 {
+    /* Restart the two counts that make the next flush due. */
     atomic_store(&store->unflushed_bytes, 0);
     atomic_store(&store->tombstones, 0);
 
+    /* During a flush, the engine shrinks its cache by the memory that the index of the Raft log uses. */
     if (store->log != NULL)
         atomic_store(&store->engine->index_bytes, raftlog_index_bytes(store->log));
-    return store->engine->ops->flush(store->engine, true, why);
+    return store->engine->ops->flush(store->engine, /* wait */ true, why);
 }
 
 bool store_has_space(struct store *store, uint64_t bytes)
@@ -872,14 +918,14 @@ enum err store_poll(struct store *store, struct why *why)
 {
     struct store_stats stats = {0};
     struct engine *engine = store->engine;
-    engine->ops->stats(engine, false, &stats);
+    engine->ops->stats(engine, /* visits_files */ false, &stats);
     /* background_errors counts since the store was opened. It need not be reset, because the first error stops the
      * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
         return OK;
     /* After a background error, any write fails with the text of that error. So an empty write fetches the text. */
     struct engine_batch *nothing = engine->ops->batch_new(engine);
-    enum err err = engine->ops->write(engine, nothing, false, why);
+    enum err err = engine->ops->write(engine, nothing, /* sync */ false, why);
     engine->ops->batch_free(nothing);
     if (err != OK)
         return err;

@@ -3,7 +3,19 @@
  * file, which records what the node has acknowledged.
  * Thread: any, except store_open and store_close, which run while no other thread uses the store.
  * A batch, an iterator and a store_value belong to one thread at a time. Only the thread that
- * applies entries calls store_put_applied. */
+ * applies entries calls store_put_applied.
+ *
+ * Terms:
+ * - A *slot* is a shard of the channels, with a Raft log of its own.
+ * - A *seq* is the number of a message in its channel.
+ * - A *log index* is the number of an entry in a slot's Raft log.
+ * - A *row* is a key with its value in RocksDB, and a *table* is one of RocksDB's data files.
+ * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
+ * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
+ * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
+ * - A *purge* removes the bytes of deleted rows from the files.
+ * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
+ * - docs/glossary.md has the other terms. */
 #ifndef STORE_STORE_H
 #define STORE_STORE_H
 
@@ -22,7 +34,7 @@ struct store_iter;
 /* A *family* is a kind of rows with a key space of its own. In RocksDB, STORE_DELETE_LOG is the column family
  * `delete_log`, and the other families share the column family `default`. */
 enum store_family {
-    STORE_DEFAULT, /* the node's identity and start counter, the starts of other nodes, times of purges */
+    STORE_DEFAULT, /* the node's identity and start counter, and the starts of other nodes */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
     STORE_MESSAGES,
     STORE_CHANNELS,
@@ -84,6 +96,7 @@ struct store_identity {
 /* The test of the purge has its scratch database in this subdirectory while it runs. It has no data of the node. */
 #define STORE_PURGE_TEST "purge-test"
 
+/* Sets the default sizes and the boot id, and zeroes the other options. */
 void store_options_init(struct store_options *options);
 /* Opens the database, or creates it if options->create is set. Unless read_only is set, it stores the
  * next number of starts and the nonce of this start. On success the caller owns *ret_store.
@@ -106,6 +119,8 @@ const struct store_identity *store_identity(const struct store *store);
 bool store_has_damaged_wal(const struct store *store);
 
 /* ---- batches ------------------------------------------------------------------------------ */
+/* A batch collects changes in memory. The store_put_* and store_remove_* functions add to it, and change nothing on
+ * disk until store_write. */
 struct store_batch *store_batch_new(struct store *store);
 void store_batch_free(struct store_batch *batch);
 void store_batch_clear(struct store_batch *batch);
@@ -124,6 +139,7 @@ MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch
 bool store_batch_has_rows(const struct store_batch *batch);
 
 /* ---- the Raft log ------------------------------------------------------------------------- */
+/* Stores Raft's hard state of the slot: its term, vote and commit index. */
 void store_put_hard_state(struct store_batch *batch, uint32_t slot, const struct raftlog_state *row);
 void store_put_entry(struct store_batch *batch, uint32_t slot, const struct raftlog_entry *row);
 /* Removes the entries from index `from` on, because they conflict with those of a newer leader. */
@@ -133,8 +149,9 @@ void store_truncate_suffix(struct store_batch *batch, uint32_t slot, uint64_t fr
 void store_compact_prefix(struct store_batch *batch, uint32_t slot, uint64_t through, uint64_t through_term);
 /* Removes all entries. (index, term) becomes the base of the log. */
 void store_reset_log(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
-/* Returns the log index up to which the slot's entries must be removed before the Raft log can delete its oldest file.
- * See raftlog_oldest for entries_bytes. */
+/* Returns the log index up to which the slot's entries must be removed before the Raft log can delete its oldest
+ * file. Returns 0 if the slot has no entry in that file, or if the files are not much larger than entries_bytes, the
+ * size of the entries of all slots. */
 uint64_t store_log_oldest(struct store *store, uint32_t slot, uint64_t entries_bytes);
 /* Calls raftlog_move, which copies a slot's entries out of the oldest file. Use it if the entries cannot be removed
  * yet. */
@@ -142,7 +159,8 @@ MUST_USE enum err store_move_log(struct store *store, uint32_t slot, struct why 
 /* Rewrites the files of the Raft log without their removed entries: calls raftlog_renew if `begins` is set,
  * otherwise raftlog_continue_renewal. *ret_has_more is true if the work has paused and needs another call. */
 MUST_USE enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why);
-/* As raftlog_get_files. */
+/* Returns the generations of the oldest and the newest data in the files of the Raft log. Each file gets the next
+ * generation when it becomes a part of the log; see raftlog_get_files. */
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the last stored entry. Unlike store_log_bounds, it does not stop at a lost entry.
  * store_get_entry can read the entries after such a gap. */
@@ -196,6 +214,7 @@ enum store_slot_key {
     STORE_SLOT_VALUES_REPLACED,    /* purge marker: a value of this list was replaced, and may have had a name */
     STORE_SLOT_SENDERS_DROPPED,    /* log index of the last DROP_SENDERS command that removed user rows */
 };
+/* Stores when this replica was last known to be up to date, as the slot value STORE_SLOT_CURRENT. */
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* Stores a purge marker. A marker says that this node's files contain bytes that must be purged, but that no delete
@@ -253,6 +272,7 @@ void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
+/* Returns a fixed view of the rows for later reads. Free it soon: it keeps removed rows on disk. */
 struct store_snapshot *store_snapshot_new(struct store *store);
 void store_snapshot_free(struct store *store, struct store_snapshot *snapshot); /* NULL is allowed */
 
@@ -293,7 +313,8 @@ MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t 
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
 MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
-                                         struct row_purge_marker *ret);                           /* zeros if none */
+                                         struct row_purge_marker *ret); /* zeros if none */
+/* Reads when this replica was last known to be up to date (store_put_current). */
 MUST_USE enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret); /* zeros if none */
 MUST_USE enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct row_applied *ret); /* zeros if none */
@@ -335,8 +356,12 @@ MUST_USE enum err store_find_deleted_before(struct store *store, const struct st
 /* ---- iterators ------------------------------------------------------------------------------
  *     while (store_iter_next(it)) { ... use store_iter_x(it) ... }   err = store_iter_done(it);
  * Returned rows are valid until the next call of store_iter_next. */
+
+/* The entries of the slot's Raft log with a log index in [from, to]. */
 struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64_t from, uint64_t to);
+/* The slot's Raft configurations (store_put_config), oldest first. */
 struct store_iter *store_iter_configs(struct store *store, uint32_t slot);
+/* The channel's messages with seqs in [from, to]. */
 struct store_iter *store_iter_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        struct channel channel, uint64_t from, uint64_t to, bool descending);
 /* All message rows of a slot, or of all slots (STORE_ALL_SLOTS). */
@@ -375,6 +400,8 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
 struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           struct bytes from_uid, struct channel channel);
 
+/* Moves to the next row; the first call moves to the first row. Returns false at the end and after an error, which
+ * store_iter_done returns. */
 bool store_iter_next(struct store_iter *iter);
 /* The next call of store_iter_next continues at seq. Only for messages and deleted ranges of a channel. */
 void store_iter_seek(struct store_iter *iter, uint64_t seq);
@@ -424,6 +451,7 @@ MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bo
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);
 void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row); /* in memory only */
+/* Returns whether promise_set has changed a promise that promise_write has not written yet. */
 bool promise_is_dirty(const struct promise *promise);
 /* Writes changed rows without a sync. Call it before an acknowledgement is sent. */
 MUST_USE enum err promise_write(struct promise *promise, struct why *why);
@@ -497,12 +525,13 @@ struct store_purge {
      * belongs to `engine`. */
     struct engine_snapshot *snapshot;
     struct engine *engine;
-    /* change: RocksDB's sequence number just before `snapshot`. log: the number of RocksDB's newest
-     * write-ahead log before the tables were rewritten. */
+    /* change: RocksDB's sequence number just before `snapshot`; it grows with each write. log: the number of the newest
+     * file of the write-ahead log before the tables were rewritten. */
     uint64_t change, log;
     uint64_t manifest;    /* number of the newest MANIFEST that may contain keys of the old tables */
     uint64_t unused_seen; /* how often store_purge found an old file that nothing needs any more */
 };
+/* Adds the keys of the channel's messages with these seqs. */
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
 /* Adds the rows that the slot has in one family. For STORE_SLOTS, it adds those of all slots. */
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family);

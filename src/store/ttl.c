@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes and reads the ttl index (ttl.h). Its rows are in the family STORE_INDEXES. The key has the channel, the
- * time of expiry and the seq; the value has the ttl in seconds. */
+ * time of expiry and the seq; the value has the ttl in seconds.
+ *
+ * Terms: A *ttl* is the time to live of a message, after which it expires. A *slot* is a shard of the channels, with
+ * a Raft log of its own. A *seq* is the number of a message in its channel. */
 #include "store/ttl.h"
 
 #include "store/internal.h"
@@ -53,8 +56,8 @@ static enum err decode_ttl(struct bytes key, struct bytes value, struct row_ttl 
     return is_valid ? OK : ERR_CORRUPT;
 }
 
-/* Calls `visit` for the rows with keys in [start, end). A damaged row is skipped, and its error is returned at the
- * end. */
+/* Calls `visit` for the rows with keys in [start, end), until it returns false. A damaged row is skipped, and its
+ * error is returned at the end. With is_scan, the rows are not added to the cache. */
 static enum err visit_range(struct store *store, const struct store_snapshot *snapshot, const struct store_key *start,
                             const struct store_key *end, bool is_scan, store_ttl_visitor *visit, void *arg)
 {
@@ -86,8 +89,8 @@ enum err store_visit_ttls(struct store *store, const struct store_snapshot *snap
     end = start;
     key_end_of_prefix(&end);
     if (channel != NULL)
-        key_ttl(&start, slot, *channel, from_ms, 0);
-    return visit_range(store, snapshot, &start, &end, channel == NULL, visit, arg);
+        key_ttl(&start, slot, *channel, from_ms, /* seq */ 0);
+    return visit_range(store, snapshot, &start, &end, /* is_scan */ channel == NULL, visit, arg);
 }
 
 enum err store_next_ttl_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -107,20 +110,20 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     key_end_of_prefix(&end);
 
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_INDEXES,
-                                             key_bytes(&start), key_bytes(&end), false);
+                                             key_bytes(&start), key_bytes(&end), /* is_scan */ false);
     ops->iter_first(iter);
 
     enum err err = ERR_NOT_FOUND;
     if (iter->valid)
         err = key_ttl_parse_channel(iter->key, ret) ? OK : ERR_CORRUPT;
-    if (err == OK)
+    if (err == OK) /* the id points into the iterator, which is about to be closed */
         ret->id = arena_copy(arena, ret->id);
 
     enum err closed = ops->iter_close(iter);
     return closed == OK ? err : closed;
 }
 
-/* A store_ttl_visitor that sets the bool *arg at the first row. */
+/* The visitor of store_find_ttl: sets the bool *arg at the first row, and stops. */
 static bool set_found(void *arg, const struct row_ttl *row)
 {
     (void)row;
@@ -131,12 +134,13 @@ static bool set_found(void *arg, const struct row_ttl *row)
 enum err store_find_ttl(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                         struct channel channel, uint64_t seq, const struct row_message *message)
 {
+    /* Visit a range that contains only the message's key. */
     struct store_key start, end;
     bool is_found = false;
     key_ttl(&start, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
     end = start;
-    key_step(&end);
+    key_just_after(&end);
 
-    enum err err = visit_range(store, snapshot, &start, &end, false, set_found, &is_found);
+    enum err err = visit_range(store, snapshot, &start, &end, /* is_scan */ false, set_found, &is_found);
     return err == OK && !is_found ? ERR_NOT_FOUND : err;
 }
