@@ -6,6 +6,15 @@
  * the ids of dedup rows and user rows that do not exist, because most lookups of an append find nothing. That cache
  * is direct-mapped: a new id may evict another at any time. Invariant: a row in `absent` is neither in the store nor
  * in the open batch.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
+ * - A *part* of an append has its messages for one channel.
+ * - An *original* is the seq and time that an imported message brings from its source.
  */
 #include <stdlib.h>
 
@@ -13,6 +22,7 @@
 
 enum { ABSENT_CELLS = 1 << 15 }; /* 512 KiB */
 
+/* Returns the only cell of msg->absent that can hold this id. */
 static struct hash128 *cell_of(const struct msg *msg, struct hash128 id)
 {
     return &msg->absent[id.low % ABSENT_CELLS];
@@ -40,7 +50,7 @@ void absent_remove(struct msg *msg, struct hash128 id)
         *cell_of(msg, id) = (struct hash128){0};
 }
 
-void absent_forget(struct msg *msg)
+void absent_clear(struct msg *msg)
 {
     free(msg->absent);
     msg->absent = NULL;
@@ -52,10 +62,8 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
     missing->messages[missing->count++] = message;
 }
 
-/*
- * Makes the lookups of an append. Collects all those that would wait for the disk, so that they can be read in
- * parallel.
- */
+/* Makes the lookups of an append. Adds each message whose lookups would wait for the disk to `missing`, so that the
+ * rows of all these messages can be read in parallel. */
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
@@ -72,11 +80,14 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            if (err == OK && found.result.seq == 0) /* otherwise original_look_up has already decided the result */
+            /* A result with a seq means that the imported message will not be stored, and needs no more rows. */
+            if (err == OK && found.result.seq == 0)
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
+                /* The lookups of an import need the real head. For other messages, msg_read_missing need not read a
+                 * head that is cached. */
                 bool has_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
             } else if (err != OK) {

@@ -4,9 +4,9 @@
  * An entry has one or more parts. Each part has messages for one channel. All changes of an entry must be in
  * one batch, so it is applied in two phases:
  *
- *   look_up   reads each part's head (head.c), and the dedup rows of all messages with a client_msg_no. A read may
- *             first have to write the open batch, so no change of this entry may be in that batch yet.
- *   settle    decides the result of each message, and stores the messages. It reads nothing and cannot fail.
+ *   look_up_all  reads each part's head, and the dedup rows of all messages with a client_msg_no. A read may
+ *                first have to write the open batch, so no change of this entry may be in that batch yet.
+ *   store_all    finds the result of each message, and stores the messages. It reads nothing and cannot fail.
  *
  * An imported message can bring its *original* seq and time from its source. If the channel is already past that seq
  * or import position, original.c decides the result. For any other message, the first case that matches decides:
@@ -33,23 +33,38 @@
  *
  * A message with an original timestamp keeps it (but see case 3). Any other message gets the time of the command or, if
  * the channel's last message is later because a clock was ahead, the time of that message plus 1 ms. So timestamps
- * never decrease within a channel, and do not depend on the clock of the replica. */
+ * never decrease within a channel, and do not depend on the clock of the replica.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *deleted range* is a row that says that the seqs from A to B are deleted.
+ * - A *hole* is a range of seqs that a channel gets without messages. It is stored as a deleted range.
+ * - The *import position* of a channel says how far an import has come. A count of 0 means that there is none.
+ * - A *forgotten* channel was removed together with its name (forget.c).
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c). */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 #include "msg/retention.h"
 
+/* What is known about one part of the append while it is applied. */
 struct plan_part {
     struct head *head;
     uint64_t seq_base; /* the seq after which the channel begins, if it is new */
     enum err mismatch; /* the error if a condition of the part does not hold, otherwise OK */
     /* The result of this part's first message whose original seq was refused. Later messages of the part whose
-     * original seq is new get the same result (original_is_settled). */
+     * original seq is new get the same result (original_seq_refuses). */
     struct msg_append_result refusal;
 };
 
-/* What the phase look_up has read for an entry, and the results. A message's *position* in the entry, counted
+/* What the phase look_up_all has read for an entry, and the results. A message's *position* in the entry, counted
  * through all parts, is its index in the arrays. */
 struct append_plan {
     struct plan_part *parts;
@@ -63,7 +78,7 @@ struct append_plan {
     struct msg_append_result *results; /* in the entry's result, or in msg->arena */
 };
 
-static bool is_named(const struct message_body *message)
+static bool has_client_msg_no(const struct message_body *message)
 {
     return message->client_msg_no.len != 0;
 }
@@ -76,7 +91,7 @@ static void plan_count(const struct command_append *append, struct arena *arena,
         plan->messages_count += append->parts[p].messages_count;
         has_originals |= append->parts[p].originals != NULL;
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
-            plan->named_count += is_named(&append->parts[p].messages[m]);
+            plan->named_count += has_client_msg_no(&append->parts[p].messages[m]);
     }
 
     if (has_originals)
@@ -99,19 +114,20 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
                                 const struct message_body *message, struct dedup_hit *ret_hit, struct why *why)
 {
     enum err err = user_look_up(msg, slot, head, message->from_uid, why);
-    if (err != OK || !is_named(message))
+    if (err != OK || !has_client_msg_no(message))
         return err;
     return dedup_find(msg, slot, head, message, ret_hit, why);
 }
 
-/* As append_look_up_message, for a message of a part that has originals. */
+/* As append_look_up_message, for a message of a part that has originals. Also fills *ret_found, which already has the
+ * message's result if its original seq rules out storing it. */
 static enum err look_up_original(struct msg *msg, struct slot *slot, const struct plan_part *part,
                                  const struct message_body *message, const struct command_original *original,
                                  struct dedup_hit *ret_hit, struct original_found *ret_found, struct why *why)
 {
     enum err err = original_look_up(msg, part->head, part->seq_base, message, original, ret_found, why);
-    bool is_decided = ret_found->result.seq != 0;
-    if (err != OK || is_decided)
+    bool has_result = ret_found->result.seq != 0;
+    if (err != OK || has_result)
         return err;
 
     err = append_look_up_message(msg, slot, part->head, message, ret_hit, why);
@@ -119,20 +135,20 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
         return err;
 
     /* A withheld message has only a stand-in for its payload. That it differs from the stored payload means nothing. */
-    if (is_named(message) && original->is_withheld)
+    if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->reused = false;
 
     /* The imported message of a blocked user becomes a hole, which needs the deleted range at the channel's end. */
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
-    const struct command_original hole = original_hole(part->head, part->seq_base, 0);
-    return original_look_up(msg, part->head, part->seq_base, NULL, &hole, ret_found, why);
+    const struct command_original hole = original_hole(part->head, part->seq_base, /* timestamp_ms */ 0);
+    return original_look_up(msg, part->head, part->seq_base, /* message */ NULL, &hole, ret_found, why);
 }
 
 /* The first phase: makes all reads for the messages of an append, and stores what it finds in the plan. */
-static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append,
-                        struct append_plan *plan, struct why *why)
+static enum err look_up_all(struct msg *msg, struct slot *slot, const struct command_append *append,
+                            struct append_plan *plan, struct why *why)
 {
     enum err err = OK;
     for (uint32_t p = 0, position = 0; err == OK && p < append->parts_count; p++) {
@@ -176,8 +192,8 @@ static void set_duplicate(struct msg_append_result *result, uint32_t slot, const
     result->edited = hit->edited;
 }
 
-/* Whether the part's channel has used no seq, and has the name of a forgotten channel. Only that makes its seq base
- * differ from the slot's (forget_seq_base). */
+/* Whether the part's channel has used no seq, and has the name of a forgotten channel. Only such a name makes the seq
+ * after which a channel begins (part->seq_base) differ from the slot's default; see forget_seq_base. */
 static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
 {
     return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
@@ -189,23 +205,24 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
                           struct row_deleted *tail)
 {
     struct head *head = part->head;
-    bool skips = head->last_seq == 0 && part->seq_base != 0;
+    bool skips_seqs = head->last_seq == 0 && part->seq_base != 0;
 
     if (is_forgotten(slot, part)) /* the old import position is lost: all earlier times count as imported */
-        head->row.import_position = (struct import_position){entry->command->time_ms, 1};
-    if (skips)
-        delete_add_hole(msg, slot, head, part->seq_base, true, tail);
+        head->row.import_position = (struct import_position){.time_ms = entry->command->time_ms, .count = 1};
+    if (skips_seqs)
+        delete_add_hole(msg, slot, head, part->seq_base, /* is_skipped */ true, tail);
 
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
-    if (!head->exists || skips)
+    if (!head->exists || skips_seqs)
         head_put_row(msg, slot, head, entry->index);
 }
 
-/* Keeps the retention limit max_idle from deleting a channel while old messages are being imported into it. A
- * channel does not count as idle within MSG_IMPORT_MS after created_ms, or within max_idle if that is shorter. So if
- * the message's original timestamp is too old to keep the channel alive, this sets created_ms to time_ms. Returns
- * whether it has changed head->row. */
+/* Protects a channel from the retention limit max_idle while old messages are being imported. That limit deletes the
+ * messages of a channel whose last message is too old. A channel does not count as idle within MSG_IMPORT_MS after
+ * its created_ms, or within max_idle if that is shorter. So if the message's original timestamp is too old to keep
+ * the channel alive, this sets created_ms to time_ms, the time of the command. Returns whether it has changed
+ * head->row. */
 static bool protect_import(const struct slot *slot, struct head *head, const struct command_original *original,
                            uint64_t time_ms)
 {
@@ -234,7 +251,8 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals[position].tail;
     assert(part->mismatch == OK);
 
-    /* An earlier hole of this entry may have changed the channel's last deleted range since look_up has read it. */
+    /* `tail` is the deleted range at the channel's end, as look_up_all has read it. An earlier hole of this entry may
+     * have changed that range since. plan->tails then has the newer one, which the put returns. */
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
@@ -265,6 +283,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         assert(import_position_is_after(original->import_position, head->row.import_position));
     }
 
+    /* This is the channel's first message. */
     if (head->last_seq == 0) {
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
         assert(head->last_seq == part->seq_base);
@@ -278,6 +297,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         .timestamp_ms = timestamp_for(head->last_timestamp_ms, original, entry->command->time_ms),
         .body = *message,
     };
+    /* An imported message may have been edited in its source. That edit cannot be earlier than the message. */
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
 
@@ -298,7 +318,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     row.totals.bytes = head->totals.bytes + message->payload.len;
     row.totals.digest = hash128_add(head->totals.digest, hash);
     store_put_message(msg->batch, slot->id, head->channel, seq, &row);
-    slot_add(slot, hash);
+    slot_digest_add(slot, hash);
     recent_add_message(msg->recent, row.message_id, head->channel, seq);
 
     head->last_seq = seq;
@@ -307,7 +327,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     head_touch(msg, head);
 
     expiry_add_message(msg, slot, head, seq, &row);
-    user_wrote(msg, slot, head, message->from_uid, seq, entry->index);
+    user_update_row(msg, slot, head, message->from_uid, seq, entry->index);
 
     result->seq = seq;
     result->message_id = row.message_id;
@@ -315,10 +335,10 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     result->log_index = entry->index;
 }
 
-/* Returns whether the original seq, if there is one, is the channel's next seq. If the channel ends in a deleted
- * range, an imported hole may also begin inside that range, provided that the hole extends it. */
-static bool is_next(const struct plan_part *part, const struct command_original *original,
-                    const struct original_found *found)
+/* Returns whether the original seq, if there is one, is the channel's next seq. If the channel ends in a deleted range
+ * (found->tail), an imported hole may also begin inside that range, provided that the hole extends it. */
+static bool has_next_seq(const struct plan_part *part, const struct command_original *original,
+                         const struct original_found *found)
 {
     uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
     bool begins_in_tail =
@@ -337,32 +357,33 @@ static enum err check_original(const struct entry *entry, const struct append_pl
         return OK;
 
     const struct original_found *found = &plan->originals[position];
-    bool may_be_raised = original->seq == 0 && original->import_position.count != 0; /* see timestamp_for */
+    /* Such a message is never too early, because timestamp_for raises its time to last_ms. */
+    bool may_be_raised = original->seq == 0 && original->import_position.count != 0;
     if (found->result.err != OK)
         *result = found->result;
-    else if (!is_next(part, original, found))
+    else if (!has_next_seq(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
         original_check_time(original, may_be_raised ? 0 : last_ms, entry->command->time_ms, result);
     return result->err;
 }
 
-/* Decides the result of one message, and stores the message if it is new. The cases are numbered as at the top of
- * this file. */
-static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry,
-                           const struct append_plan *plan, struct plan_part *part, const struct message_body *message,
-                           const struct command_original *original, uint32_t position)
+/* Sets the result of one message, and stores the message unless it is a duplicate or is refused. `position` is its
+ * index in the entry. The cases are numbered as at the top of this file. */
+static void store_or_refuse(struct msg *msg, struct slot *slot, const struct entry *entry,
+                            const struct append_plan *plan, struct plan_part *part, const struct message_body *message,
+                            const struct command_original *original, uint32_t position)
 {
     struct msg_append_result *result = &plan->results[position];
 
-    /* An import is decided by its original seq or its import position, if the channel is already past them. */
-    if (plan->originals != NULL && original_is_settled(original, &plan->originals[position], &part->refusal, result))
+    /* An imported message is not stored if the channel is already past its original seq or its import position. */
+    if (plan->originals != NULL && original_seq_refuses(original, &plan->originals[position], &part->refusal, result))
         return;
     if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
         return;
 
     /* Case 1: the client_msg_no is known. */
-    struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
+    struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
     if (hit != NULL) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
@@ -406,7 +427,9 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         return;
     }
 
-    if (original->is_withheld) { /* an earlier message of this command has begun a forgotten channel again */
+    /* The payload is missing, and is needed after all: an earlier message of this command has begun a forgotten channel
+     * again. The client must send the message again. */
+    if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
     }
@@ -433,8 +456,9 @@ static enum err check_conditions(const struct command_part *part, const struct h
     return OK;
 }
 
-/* The second phase: decides and stores all messages of the entry, in order. It reads no row. */
-static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct append_plan *plan)
+/* The second phase: sets the results of all messages of the entry, and stores the new ones, in order. It reads no
+ * row. */
+static void store_all(struct msg *msg, struct slot *slot, const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     uint32_t position = 0;
@@ -445,28 +469,29 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         /* The conditions are tested once for each part, because its own messages change the channel. */
         planned->mismatch = check_conditions(part, planned->head);
         struct head *head = planned->head;
-        bool has_new_position = false;
+        bool has_new_import_position = false;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
-            settle_message(msg, slot, entry, plan, planned, &part->messages[m], original, position);
+            store_or_refuse(msg, slot, entry, plan, planned, &part->messages[m], original, position);
 
+            /* Advance the channel's import position, so that a repeated import skips this message. */
             bool is_imported = original->import_position.count != 0 && plan->results[position].err == OK;
             if (is_imported && head->exists &&
                 import_position_is_after(original->import_position, head->row.import_position)) {
                 head->row.import_position = original->import_position;
-                has_new_position = true;
+                has_new_import_position = true;
             }
         }
 
         /* Write the channel row once for the part, not for each imported message. */
-        if (has_new_position)
+        if (has_new_import_position)
             head_put_row(msg, slot, head, entry->index);
     }
 }
 
-/* Returns whether an earlier message of the command has the same client_msg_no and another payload. Adds the
- * message to `seen` if it is the first with its client_msg_no. */
-static bool is_reused_inside(struct map *seen, struct hash128 id, const struct message_body *message)
+/* Returns whether an earlier message of the command has the same client_msg_no and another payload. `id` is that of the
+ * message's dedup row. `seen` maps each id to the first message that had it; this function fills it. */
+static bool is_reused_in_command(struct map *seen, struct hash128 id, const struct message_body *message)
 {
     struct bytes key = bytes_of(&id, sizeof(id));
     const struct message_body *first = map_find(seen, key);
@@ -492,15 +517,15 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
         uint64_t last_ms = head->last_timestamp_ms;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
-            const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
+            const struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
 
-            /* The same order of cases as in settle_message. Nothing is stored yet, so last_ms follows the timestamps
+            /* The same order of cases as in store_or_refuse. Nothing is stored yet, so last_ms follows the timestamps
              * that the messages would get. */
             if (hit != NULL && hit->found)
                 result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
-            else if (hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message))
+            else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))
                 result->err = ERR_CLIENT_MSG_NO_REUSED;
             else if (mismatch != OK)
                 result->err = mismatch;
@@ -515,7 +540,8 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
 }
 
 /* Sets ERR_USER_BLOCKED for messages of blocked users, and returns false if there is one. Retries are not refused. */
-static bool check_blocks(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
+static bool check_blocked_users(const struct slot *slot, const struct command_append *append,
+                                const struct append_plan *plan)
 {
     bool is_valid = true;
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
@@ -530,7 +556,8 @@ static bool check_blocks(const struct slot *slot, const struct command_append *a
     return is_valid;
 }
 
-/* Sets the results of those messages of a failed atomic append that have no error of their own. */
+/* Sets the results of those messages of a failed atomic append that have no error of their own. A retry of a stored
+ * message keeps its first result, and the others get ERR_BATCH_FAILED. */
 static void fail_atomic(uint32_t slot, const struct append_plan *plan)
 {
     for (uint32_t i = 0; i < plan->messages_count; i++) {
@@ -546,7 +573,8 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
     }
 }
 
-/* Returns whether the payload of a withheld message is needed after all. */
+/* Returns whether the payload of a withheld message is needed after all. The leader withholds a payload if the sender
+ * is blocked, or if an import will skip the message. Neither may be true any more. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
     if (plan->originals == NULL)
@@ -586,7 +614,8 @@ static void set_channel_states(const struct command_append *append, const struct
 /* Writes a purge marker if the entry has a payload that was not stored. Such a payload stays in the Raft log, and no
  * delete would ever cause its purge. A duplicate needs no marker while the first message still has this payload:
  * deleting that message will purge both copies. It does need a marker if that message is already deleted or edited. */
-static void purge_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct append_plan *plan)
+static void request_purge_of_unstored(struct msg *msg, uint32_t slot, const struct entry *entry,
+                                      const struct append_plan *plan)
 {
     bool has_unstored = false;
     for (const struct msg_append_result *one = plan->results; one < plan->results + plan->messages_count; one++)
@@ -614,23 +643,23 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
 
     users_begin_entry(msg);
-    enum err err = look_up(msg, slot, append, &plan, why);
+    enum err err = look_up_all(msg, slot, append, &plan, why);
     if (err != OK)
         return err;
 
-    /* An atomic append is checked as a whole before its first message is stored, because settle cannot be taken
+    /* An atomic append is checked as a whole before its first message is stored, because store_all cannot be taken
      * back. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
     if (lacks_payload(slot, append, &plan))
         fail_all(&plan, ERR_BUSY);
-    else if (atomic && !(check_atomic(entry, &plan) && check_blocks(slot, append, &plan)))
+    else if (atomic && !(check_atomic(entry, &plan) && check_blocked_users(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
-        settle(msg, slot, entry, &plan);
+        store_all(msg, slot, entry, &plan);
     map_free(plan.tails, NULL);
 
-    purge_unstored(msg, slot->id, entry, &plan);
+    request_purge_of_unstored(msg, slot->id, entry, &plan);
 
     if (entry->result != NULL) {
         set_channel_states(append, &plan);
@@ -649,5 +678,5 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
         plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));
 
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
-    return err == OK ? look_up(reader, slot, append, &plan, why) : err;
+    return err == OK ? look_up_all(reader, slot, append, &plan, why) : err;
 }

@@ -3,14 +3,26 @@
  *
  * All consumers are stored in one value of slot 0, so the digest, installs and backups cover them. The value stays
  * when the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the
- * consumers: delete records and messages are removed even if a consumer has not read them. */
+ * consumers: delete records and messages are removed even if a consumer has not read them.
+ *
+ * Terms:
+ * - A *consumer* is a named reader of the feed, the stream of the changes of many channels. Its *cursor* says, for each
+ *   slot, up to which log index it has confirmed the changes.
+ * - `stated` is a consumer as a client's request describes it. Its `cluster` is an id that each restore changes.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *slot value* is a small row that belongs to the whole slot.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
+ * - A *forgotten* channel was removed together with its name (forget.c). */
 #include <string.h>
 
 #include "msg/apply/state.h"
 
 /* Reads the consumers into arena. *ret_stored is their encoded value, which is empty if the slot has none yet. */
-static enum err read_value(struct store *store, uint32_t slot, struct arena *arena, struct consumers *ret,
-                           struct bytes *ret_stored, struct why *why)
+static enum err read_consumers(struct store *store, uint32_t slot, struct arena *arena, struct consumers *ret,
+                               struct bytes *ret_stored, struct why *why)
 {
     struct store_value value;
     struct bytes bytes;
@@ -34,11 +46,11 @@ static enum err read_value(struct store *store, uint32_t slot, struct arena *are
 enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why)
 {
     struct bytes stored;
-    return read_value(msg->store, 0, arena, ret, &stored, why);
+    return read_consumers(msg->store, /* slot */ 0, arena, ret, &stored, why);
 }
 
-/* Raises each log index of the stored cursor to that in `stated`, the consumer as the request describes it. Never
- * lowers an index, because confirmations can arrive in any order. */
+/* Raises each log index of the stored cursor to that in `stated`. Never lowers an index, because confirmations can
+ * arrive in any order. */
 static void move_cursor(struct consumer *stored, const struct consumer *stated, struct arena *arena)
 {
     assert(stored->cluster == stated->cluster); /* log indexes of two histories cannot be compared */
@@ -53,7 +65,7 @@ static void move_cursor(struct consumer *stored, const struct consumer *stated, 
 }
 
 /* Adds a consumer with all fields zero at the position `at`, and returns it. */
-static struct consumer_state *insert(struct consumers *consumers, uint32_t at, struct arena *arena)
+static struct consumer_state *insert_consumer(struct consumers *consumers, uint32_t at, struct arena *arena)
 {
     assert(at <= consumers->count);
     assert(consumers->count < CONSUMERS_MAX); /* a longer list could not be read again */
@@ -68,8 +80,8 @@ static struct consumer_state *insert(struct consumers *consumers, uint32_t at, s
     return &items[at];
 }
 
-/* Whether a limit forbids another consumer: the limit of the cluster or, if a limited token has sent the command,
- * the limit for one owner. */
+/* Whether a limit forbids another consumer: the limit of the cluster or, if the client's token is limited to some
+ * channels, the limit for one owner (the token that created a consumer). */
 static bool is_full(const struct consumers *consumers, const struct command *command)
 {
     if (consumers->count == CONSUMERS_MAX)
@@ -84,7 +96,8 @@ static bool is_full(const struct consumers *consumers, const struct command *com
 }
 
 /* Carries out the command of the entry on the list in memory. */
-static enum consumer_outcome change(struct consumers *consumers, const struct entry *entry, struct arena *arena)
+static enum consumer_outcome change_consumers(struct consumers *consumers, const struct entry *entry,
+                                              struct arena *arena)
 {
     const struct command_consumer *command = &entry->command->consumer;
     struct consumer stated = command->stated;
@@ -105,7 +118,9 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
         if (item->stated.owner.len > 0) /* the first owner stays */
             stated.owner = item->stated.owner;
     }
-    bool is_current = exists && item->stated.cluster == stated.cluster; /* false after a restore */
+
+    /* A cursor from before a restore is not current: its log indexes have no meaning in this cluster. */
+    bool is_current = exists && item->stated.cluster == stated.cluster;
 
     switch (command->action) {
     case CONSUMER_CREATE:
@@ -114,8 +129,9 @@ static enum consumer_outcome change(struct consumers *consumers, const struct en
         if (!exists && is_full(consumers, entry->command))
             return CONSUMER_TOO_MANY;
         if (!exists)
-            item = insert(consumers, at, arena);
-        *item = (struct consumer_state){stated, entry->index, .created_ms = time_ms, .updated_ms = time_ms};
+            item = insert_consumer(consumers, at, arena);
+        *item = (struct consumer_state){
+            .stated = stated, .since_index = entry->index, .created_ms = time_ms, .updated_ms = time_ms};
         break;
     case CONSUMER_CONFIRM:
         /* A confirmation counts only for the consumer that it was made for: not after a restore, and not if the name
@@ -142,29 +158,32 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     struct bytes stored;
     enum err err = slot->is_touched ? msg_apply_flush(msg, why) : OK; /* the value may be in the open batch */
     if (err == OK)
-        err = read_value(msg->store, slot->id, &msg->arena, &consumers, &stored, why);
+        err = read_consumers(msg->store, slot->id, &msg->arena, &consumers, &stored, why);
     if (err != OK)
         return err;
 
-    enum consumer_outcome outcome = change(&consumers, entry, &msg->arena);
+    enum consumer_outcome outcome = change_consumers(&consumers, entry, &msg->arena);
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* Record the latest unbroken sequence of CONSUMER entries, (run_after, run_last]. A cursor that moves only over
-     * such entries need not be stored; otherwise each confirmation would cause another. */
+    /* Record the latest unbroken sequence of CONSUMER entries, (run_after, run_last]. A confirmation is itself an
+     * entry, and so moves the cursor of every consumer. A cursor that moves only over such entries need not be stored;
+     * otherwise each confirmation would cause another. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
 
+    /* Replace the stored value, and its hash in the digest. */
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     consumers_fields(&codec, &consumers);
-    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, stored));
-    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf)));
+    slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, stored));
+    slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
     buf_done(&buf);
 
-    /* The filter of a former consumer can name a channel that is forgotten by now, or will be. */
+    /* The filter of the removed consumer can have the name of a channel that is forgotten by now, or will be. So the
+     * old value must be purged. */
     if (entry->command->consumer.action == CONSUMER_REMOVE)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

@@ -13,17 +13,29 @@
  *
  * msg->fresh holds the rows that are only in the open batch, so that an early retry does not force a write of the
  * batch.
+ *
+ * Terms:
+ * - A *client_msg_no* is an id that the sender gives a message, so that a retry stores it only once.
+ * - The *dedup window* is the time for which a retry must be recognized.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *forgotten* channel was removed together with its name (forget.c).
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
  */
 #include <string.h>
 
 #include "msg/apply/state.h"
 
+/* A dedup row that is only in the open batch, with the hash of its message's payload. */
 struct fresh_dedup {
     struct row_dedup row;
     struct hash128 payload;
 };
 
-/* Payloads are always compared by this hash, so that the result does not depend on whether the batch was written. */
+/* Returns the hash by which the payload of a retry is compared. msg->fresh has only this hash, so stored payloads are
+ * compared by it too: the result must not depend on whether the batch was written. */
 static struct hash128 payload_hash(struct bytes payload)
 {
     return hash128_of(payload, MSG_KEY_REQUEST);
@@ -52,11 +64,11 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
     newest->rows++;
     newest->digest = hash128_add(newest->digest, hash);
     slot->state_changed = true;
-    slot_add(slot, hash);
+    slot_digest_add(slot, hash);
 
     store_put_dedup(msg->batch, slot->id, newest->id, channel, id, row);
     absent_remove(msg, id);
-    /* Neither cache may hide the row from a retry. */
+    /* The caches of ids (msg->absent and slot->ids) must not hide the row from a retry. */
     assert_in_tests(!absent_has(msg, id));
     assert_in_tests(!dedup_ids_lack(msg, slot, slot->state.generations_count - 1, id));
 }
@@ -76,7 +88,7 @@ void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struc
     assert(old == NULL);
 }
 
-void dedup_forget_fresh(struct msg *msg)
+void dedup_clear_fresh(struct msg *msg)
 {
     map_free(msg->fresh, NULL);
     msg->fresh = NULL;
@@ -103,10 +115,11 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
     return OK;
 }
 
-/* Searches the dedup rows of forgotten channels. Only generations that began before the last FORGET can have such
- * rows. */
+/* Searches the dedup rows of forgotten channels, which are all stored under CHANNEL_FORGOTTEN. Only generations that
+ * began before the last FORGET can have such rows. */
 static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
 {
+    /* Both values are log indexes: that of the last FORGET, and that at which the oldest generation began. */
     if (slot->state.forgotten <= slot->state.generations[0].id)
         return OK;
 
@@ -135,7 +148,8 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
     return OK;
 }
 
-/* Sets hit->reused and hit->edited. The message of the dedup row must be in the store, and not deleted. */
+/* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was edited,
+ * and otherwise hit->reused if the payloads differ. The first message must be in the store, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {
@@ -164,6 +178,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
          * first. */
         return OK;
 
+    /* An earlier lookup may have shown that the row does not exist (ahead.c). */
     if (absent_has(msg, ret->id))
         return OK;
 
@@ -185,11 +200,11 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
 static void put_generations(struct msg *msg, struct slot *slot, struct hash128 old_hash)
 {
     if (slot->state.has_generations_row)
-        slot_sub(slot, old_hash);
+        slot_digest_sub(slot, old_hash);
     slot->state.has_generations_row = true;
 
     struct bytes value = slot_encode_generations(&slot->state, &msg->arena);
-    slot_add(slot, slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, value));
+    slot_digest_add(slot, slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, value));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_GENERATIONS, value);
     slot->state_changed = true;
 }
@@ -198,21 +213,22 @@ static void put_generations(struct msg *msg, struct slot *slot, struct hash128 o
 static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t before_ms)
 {
     uint64_t removed = 0;
-    uint32_t drop = 0;
+    uint32_t drop_count = 0;
 
     /* Each generation knows the sum of the hashes of its rows, so the rows need not be read. */
-    while (drop + 1 < slot->state.generations_count && slot->state.generations[drop + 1].started_ms <= before_ms) {
-        const struct generation *old = &slot->state.generations[drop++];
+    while (drop_count + 1 < slot->state.generations_count &&
+           slot->state.generations[drop_count + 1].started_ms <= before_ms) {
+        const struct generation *old = &slot->state.generations[drop_count++];
         if (old->rows != 0) {
             store_remove_dedup_generation(msg->batch, slot->id, old->id);
-            slot_sub(slot, old->digest);
+            slot_digest_sub(slot, old->digest);
             removed += old->rows;
         }
     }
 
-    dedup_ids_drop(msg, slot, drop);
-    slot->state.generations_count -= drop;
-    memmove(slot->state.generations, slot->state.generations + drop,
+    dedup_ids_drop(msg, slot, drop_count);
+    slot->state.generations_count -= drop_count;
+    memmove(slot->state.generations, slot->state.generations + drop_count,
             slot->state.generations_count * sizeof(slot->state.generations[0]));
     return removed;
 }

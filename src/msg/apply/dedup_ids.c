@@ -10,6 +10,11 @@
  * The sets share their memory with the cache of channel heads (head.c). They take at most a quarter, because a
  * missing head costs more reads than a missing id. A table that cannot grow becomes a Bloom filter of the same size,
  * which holds any number of ids: with ten times as many ids as the table could hold, one send in seven reads the store.
+ *
+ * Terms:
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *generation* is the dedup rows of one period of time, which expire together.
+ * - A *slot* is one shard of the channels, with its own Raft log.
  */
 #include <stdlib.h>
 
@@ -48,6 +53,7 @@ static uint64_t bit_of(const struct dedup_ids *ids, uint32_t fingerprint, uint64
     return (first + probe * fingerprint) & (CELL_BITS * ids->cells_count - 1);
 }
 
+/* Adds a fingerprint to a set. A table must have a free cell. */
 static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
 {
     ids->count++;
@@ -89,24 +95,26 @@ static bool ids_has_all(struct dedup_ids *ids, const struct dedup_ids *old)
     return true;
 }
 
-static uint64_t bytes_for(uint64_t cells_count)
+static uint64_t set_bytes(uint64_t cells_count)
 {
     return sizeof(struct dedup_ids) + cells_count * sizeof(uint32_t);
 }
 
+/* Frees a set, and takes its memory out of the totals. NULL is allowed. */
 static void ids_free(struct msg *msg, struct dedup_ids *ids)
 {
     if (ids == NULL)
         return;
-    msg->ids_bytes -= bytes_for(ids->cells_count);
-    atomic_fetch_sub(&msg->heads_bytes, bytes_for(ids->cells_count));
+    msg->ids_bytes -= set_bytes(ids->cells_count);
+    atomic_fetch_sub(&msg->heads_bytes, set_bytes(ids->cells_count));
     free(ids);
 }
 
+/* Allocates an empty set. Its memory also counts in msg->heads_bytes, so that fewer heads are cached in return. */
 static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_filter)
 {
     assert((cells_count & (cells_count - 1)) == 0);
-    uint64_t bytes = bytes_for(cells_count);
+    uint64_t bytes = set_bytes(cells_count);
     struct dedup_ids *ids = alloc_zero(bytes);
     ids->cells_count = cells_count;
     ids->is_filter = is_filter;
@@ -128,7 +136,7 @@ static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uin
     struct dedup_ids *ids = ids_new(msg, cells_count, is_filter);
     for (uint64_t i = 0; i < old->cells_count; i++)
         if (old->is_filter)
-            ids->cells[i & (cells_count - 1)] |= old->cells[i];
+            ids->cells[i & (cells_count - 1)] |= old->cells[i]; /* folds the filter; see bit_of */
         else if (old->cells[i] != 0)
             ids_put(ids, old->cells[i]);
 
@@ -137,7 +145,7 @@ static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uin
     return ids;
 }
 
-/* Whether the sets may take `bytes` more. */
+/* Whether the sets may take `bytes` more, and still stay within a quarter of the memory for heads. */
 static bool has_memory(const struct msg *msg, uint64_t bytes)
 {
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
@@ -160,7 +168,7 @@ static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_co
     }
 
     if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
-        *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, true);
+        *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, /* is_filter */ true);
     return has_memory(msg, more_bytes);
 }
 
@@ -171,16 +179,16 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     if (ids == NULL) {
         /* A set that began after the generation's first row would lack ids, and so hide retries. */
         bool is_first = slot->state.generations[newest].rows == 0;
-        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, bytes_for(CELLS_MIN)))
+        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, set_bytes(CELLS_MIN)))
             return;
-        ids = ids_new(msg, CELLS_MIN, false);
+        ids = ids_new(msg, CELLS_MIN, /* is_filter */ false);
     } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {
         /* The table is three quarters full. Double it or, without the memory for that, turn it into a filter. */
         uint64_t cells_count = ids->cells_count;
         if (reclaim_memory(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
-            ids = ids_rebuild(msg, ids, 2 * cells_count, false);
+            ids = ids_rebuild(msg, ids, 2 * cells_count, /* is_filter */ false);
         else
-            ids = ids_rebuild(msg, ids, cells_count, true);
+            ids = ids_rebuild(msg, ids, cells_count, /* is_filter */ true);
     }
 
     slot->ids[newest] = ids;

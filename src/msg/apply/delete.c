@@ -17,7 +17,24 @@
  *
  * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
- * command for the rest. */
+ * command for the rest.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - A *deleted range* is a row that says that the seqs from A to B are deleted.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *demand* of a request such as "keep the newest 100" is all that it asks to remove, even if that is gone
+ *   already.
+ * - *Skipped* seqs never had a message. A *hole* is a range of seqs that a channel gets without messages.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *purge* removes deleted bytes from a node's files.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - A *forgotten* channel was removed together with its name (forget.c).
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -88,9 +105,10 @@ static void add_totals(struct totals *sum, const struct row_deleted *row)
 
 /* ---- computing the changes: these functions only read ------------------------------------------ */
 
-/* Fills removal->ranges from the command. Errors: ERR_BAD_FORMAT  a range is empty, or the ranges do not ascend */
-static enum err take_ranges(struct msg *msg, const struct head *head, const struct command_delete *command,
-                            struct removal *removal, struct why *why)
+/* Fills removal->ranges with the command's ranges, cut off at the last seq and joined where they touch. Errors:
+ * ERR_BAD_FORMAT if a range is empty, or the ranges do not ascend. */
+static enum err normalize_ranges(struct msg *msg, const struct head *head, const struct command_delete *command,
+                                 struct removal *removal, struct why *why)
 {
     struct range *ranges = arena_alloc(&msg->arena, (command->ranges_count + 1) * sizeof(*ranges));
     removal->ranges = ranges;
@@ -115,7 +133,8 @@ static enum err take_ranges(struct msg *msg, const struct head *head, const stru
     return OK;
 }
 
-/* Whether the command must be refused because it ends after the last seq. Its ranges must ascend. */
+/* Whether the command must be refused because it ends after the last seq. With COMMAND_CLAMP, its ranges are shortened
+ * instead. They must ascend. */
 static bool is_beyond_last(const struct head *head, const struct command *command)
 {
     const struct command_delete *delete_ = &command->delete_;
@@ -124,7 +143,8 @@ static bool is_beyond_last(const struct head *head, const struct command *comman
     return delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
 }
 
-/* Returns the running totals before a message: its own totals, minus the message as it was before any edit. */
+/* Returns the running totals before a message: its own totals, minus the message as it was before any edit. The totals
+ * count that first version, and edit.excess is how much the current size and hash differ from it. */
 static struct totals totals_before(const struct head *head, uint64_t seq, const struct row_message *row)
 {
     struct hash128 hash = row_message_hash(head->slot, head->channel, seq, row);
@@ -133,7 +153,7 @@ static struct totals totals_before(const struct head *head, uint64_t seq, const 
 }
 
 /* Computes the running totals at seq from the next message, without reading the row of seq. */
-static enum err derive_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
+static enum err totals_from_next(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
 {
     struct row_message next;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq + 1, &msg->value, &next);
@@ -142,7 +162,8 @@ static enum err derive_totals(struct msg *msg, const struct head *head, uint64_t
     return err;
 }
 
-static enum err message_fault(const struct head *head, uint64_t seq, enum err err, struct why *why)
+/* Describes a failed read of a message in `why`, and returns the error to report. */
+static enum err message_read_error(const struct head *head, uint64_t seq, enum err err, struct why *why)
 {
     /* A missing row is damage too: every seq has a message row or is in a deleted range. */
     return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
@@ -164,13 +185,13 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
 
     struct row_message row;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &row);
-    if (err == ERR_CORRUPT && derive_totals(msg, head, seq, ret) == OK) {
+    if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, ret) == OK) {
         msg->has_passed_damage = true;
         return OK; /* the row at seq is damaged, but must not prevent the delete */
     }
 
     if (err != OK)
-        return message_fault(head, seq, err, why);
+        return message_read_error(head, seq, err, why);
     *ret = row.totals;
     return OK;
 }
@@ -190,7 +211,7 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
             return OK;
         }
         if (err != ERR_CORRUPT)
-            return message_fault(head, range->end, err, why);
+            return message_read_error(head, range->end, err, why);
     }
 
     enum err err = OK;
@@ -201,9 +222,9 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
     return err;
 }
 
-/* Notes that a stored deleted range is to be replaced. */
-static void replace_old(struct msg *msg, const struct head *head, const struct row_deleted *old,
-                        struct removal *removal)
+/* Adds a stored deleted range to those that the delete will replace. */
+static void plan_to_replace(struct msg *msg, const struct head *head, const struct row_deleted *old,
+                            struct removal *removal)
 {
     if (removal->old_count == removal->old_capacity)
         removal->old_starts = arena_grow(&msg->arena, removal->old_starts, removal->old_count, &removal->old_capacity,
@@ -251,11 +272,12 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
         if (old->start > merged_to) { /* otherwise `old` was already merged with an earlier range of the command */
+            /* If the steps have run out, end the delete with `old`. The caller sends another command for the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
             if (removal->steps >= STEPS_MAX && ends_inside)
                 range->end = merge.row.end = old->end;
-            replace_old(msg, head, old, removal);
+            plan_to_replace(msg, head, old, removal);
             absorb(&merge, old);
         }
         already_deleted += range_overlap(*range, (struct range){old->start, old->end});
@@ -271,7 +293,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     return err;
 }
 
-/* Whether one stored deleted range contains all of `range`. Calls must come in ascending order. */
+/* Whether one stored deleted range contains all of `range`. Calls must come in ascending order. The iterator advances
+ * only to range.start - 1, because merge_range also needs a deleted range that ends there. */
 static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
     return deleted_ranges_reach(stored, range.start - 1) && stored->at.start <= range.start &&
@@ -283,41 +306,41 @@ static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 static enum err compute_changes(struct msg *msg, const struct head *head, struct removal *removal, struct why *why)
 {
     assert(removal->ranges_count > 0);
-    assert(!head_is_changed(msg, head)); /* the reads below do not see the open batch */
+    assert(!head_is_changed_in_batch(msg, head)); /* the reads below do not see the open batch */
 
     struct range *ranges = removal->ranges;
     struct deleted_ranges stored;
-    uint32_t count = removal->ranges_count, done = 0;
+    uint32_t count = removal->ranges_count, handled_count = 0;
 
-    /* Find the edited messages first, because their number can already shorten the ranges. */
+    /* Find the edited messages first, because their number can already shorten the ranges, and lower `count`. */
     enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
     removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
 
     /* The iterator reaches one seq beyond each end, to find the deleted ranges that only touch the new ones. */
     deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
-    for (; err == OK && done < count && removal->steps < STEPS_MAX; done++) {
-        if (is_all_deleted(&stored, ranges[done])) {
+    for (; err == OK && handled_count < count && removal->steps < STEPS_MAX; handled_count++) {
+        if (is_all_deleted(&stored, ranges[handled_count])) {
             removal->steps++;
-            removal->already_deleted += ranges[done].end - ranges[done].start + 1;
+            removal->already_deleted += ranges[handled_count].end - ranges[handled_count].start + 1;
         } else {
             removal->steps += STEPS_OF_RANGE;
-            err = merge_range(msg, head, &ranges[done], &stored, removal, why);
+            err = merge_range(msg, head, &ranges[handled_count], &stored, removal, why);
         }
         /* Skipped seqs are stored as deleted ranges, but they never had a message. */
-        removal->already_deleted -= skipped_in(head->row.skipped, ranges[done]);
+        removal->already_deleted -= skipped_in(head->row.skipped, ranges[handled_count]);
     }
 
-    removal->ranges_count = done;
-    enum err closed = deleted_ranges_close(&stored);
-    if (err == OK && closed != OK)
-        err = why_set(why, closed, "cannot read the deleted ranges of slot %u", head->slot);
+    removal->ranges_count = handled_count;
+    enum err close_err = deleted_ranges_close(&stored);
+    if (err == OK && close_err != OK)
+        err = why_set(why, close_err, "cannot read the deleted ranges of slot %u", head->slot);
     return err;
 }
 
-/* Whether retention planned this delete for a state that no longer holds: an idle channel has a new message, the
- * limits have changed, or other deletes have shrunk the channel, so that this delete would remove more than the
- * limits require. */
+/* Whether the retention scheduler planned this delete for a state that no longer holds: a channel that had been silent
+ * for too long has a new message, the limits have changed, or other deletes have shrunk the channel, so that this
+ * delete would remove more than the limits require. */
 static bool is_outdated(const struct slot *slot, const struct head *head, const struct command *command)
 {
     if ((command->flags & COMMAND_PLANNED) == 0)
@@ -350,6 +373,8 @@ static struct row_delete_record record_of(const struct head *head, const struct 
                                        .already_deleted = removal->already_deleted,
                                        .origin = command->delete_.origin};
     record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
+
+    /* Round the time of a note's demand, so that repetitions of a request such as "older than 30 days" are equal. */
     if (record_is_note(&record))
         record.origin.demand = delete_demand_rounded(record.origin.demand);
     return record;
@@ -359,8 +384,9 @@ static struct row_delete_record record_of(const struct head *head, const struct 
 static enum err is_noted_already(struct msg *msg, const struct head *head, const struct row_delete_record *note,
                                  bool *ret, struct why *why)
 {
-    /* An erasure needs a purge and a certificate of its own. And each part of a request points to the previous one, so
-     * that all can be found from the last. */
+    /* Two kinds of note are always written. An erasure needs its own purge, and its own certificate of that purge. And
+     * if a request needs several records, each points to the previous one (previous_index), so that all can be found
+     * from the last. */
     *ret = false;
     if (note->origin.erases || note->origin.previous_index != 0)
         return OK;
@@ -376,15 +402,16 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
-/* Decides what a delete writes. */
+/* Sets *ret to what the delete must write: its changes, only a note, or nothing. `record` is the record that it would
+ * have. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* An expiry that finds nothing to delete needs no record. */
-        bool is_idle_expiry =
+        /* A delete of expired messages that finds none needs no record. */
+        bool is_empty_expiry =
             record->deleted_count == 0 && !delete_is_requested(&record->origin) && !record->origin.erases;
-        *ret = is_idle_expiry || record->ranges_count == 0 ? DELETE_REPEATED : DELETE_LOGGED;
+        *ret = is_empty_expiry || record->ranges_count == 0 ? DELETE_REPEATED : DELETE_LOGGED;
         return OK;
     }
 
@@ -396,8 +423,8 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
 
 /* ---- writing the changes ----------------------------------------------------------------------- */
 
-/* Whether each range whose messages are removed is inside a new deleted range. */
-static bool is_covered(const struct removal *removal)
+/* Whether each range whose messages are removed is inside a new deleted range. Only an assertion uses it. */
+static bool are_live_ranges_covered(const struct removal *removal)
 {
     uint32_t covered = 0;
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++)
@@ -410,7 +437,8 @@ static bool is_covered(const struct removal *removal)
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
 static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
 {
-    /* Remove the old ranges before writing the new ones, which may have the same keys. */
+    /* Remove the old ranges before writing the new ones, which may have the same keys. Each round removes those that
+     * one merged range replaces. */
     struct totals totals = {0};
     uint32_t old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
@@ -426,13 +454,15 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
 
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
         store_put_deleted(msg->batch, slot->id, head->channel, row);
-        slot_add(slot, row_deleted_hash(slot->id, head->channel, row));
+        slot_digest_add(slot, row_deleted_hash(slot->id, head->channel, row));
         add_totals(&totals, row);
         row_channel_note_deleted_range(&head->row, row);
     }
 
-    slot_sub(slot, removal->old_rows_hash);
-    slot_sub(slot, hash128_sub(totals.digest, removal->old_totals.digest)); /* the messages that are deleted now */
+    /* The old deleted ranges leave the digest. So do the messages that are deleted now: all that the new ranges cover,
+     * minus what the old ones covered. */
+    slot_digest_sub(slot, removal->old_rows_hash);
+    slot_digest_sub(slot, hash128_sub(totals.digest, removal->old_totals.digest));
     removal->deleted_bytes = totals.bytes - removal->old_totals.bytes;
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
@@ -450,10 +480,11 @@ void delete_put_record(struct msg *msg, struct slot *slot, const struct row_dele
     assert(holds_covering(&slot->rules.holds, record->channel) == NULL);
 
     store_put_delete_record(msg->batch, slot->id, record);
+    /* A note changes nothing, so clients that follow the channel need not learn of it. */
     if (!record_is_note(record))
         recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
 
-    slot_add(slot, row_delete_record_hash(slot->id, record));
+    slot_digest_add(slot, row_delete_record_hash(slot->id, record));
     slot->state.delete_records++;
     slot->state_changed = true;
 }
@@ -464,7 +495,7 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 {
     assert(removal->ranges_count > 0);
     assert(removal->deleted_count == 0 || removal->live_count > 0);
-    assert_in_tests(is_covered(removal));
+    assert_in_tests(are_live_ranges_covered(removal));
 
     put_merged(msg, slot, head, removal);
     removal->deleted_bytes +=
@@ -486,6 +517,7 @@ static void write_record(struct msg *msg, struct slot *slot, const struct head *
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
 }
 
+/* Fills the result of the entry, if the caller of msg_apply wants one. */
 static void set_result(const struct entry *entry, const struct head *head, const struct removal *removal,
                        enum outcome outcome)
 {
@@ -513,13 +545,15 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
-/* Whether a request may be meant for a forgotten channel: its name has had no message since. */
+/* Whether a client's request may be meant for a forgotten channel, because the channel that it names has used no
+ * seq. */
 static bool may_mean_forgotten(const struct head *head, const struct command *command)
 {
     return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
 }
 
-/* Returns all that a command asks for as one demand, which may cover more. */
+/* Returns all that a command asks for as one demand. A demand begins at seq 1, so for a command with only ranges it may
+ * cover more than these. */
 static struct delete_demand demand_of(const struct command_delete *delete_)
 {
     if (delete_->origin.demand.last_seq != 0)
@@ -537,11 +571,11 @@ static bool asks_for_seqs(const struct head *head, const struct command *command
 }
 
 /* Computes the changes and the outcome of a delete that asks for seqs. */
-static enum err plan(struct msg *msg, const struct head *head, const struct command *command, struct removal *removal,
-                     enum outcome *ret, struct why *why)
+static enum err plan_delete(struct msg *msg, const struct head *head, const struct command *command,
+                            struct removal *removal, enum outcome *ret, struct why *why)
 {
     enum err err = removal->ranges_count > 0 ? compute_changes(msg, head, removal, why) : OK;
-    const struct row_delete_record record = record_of(head, command, removal, 0);
+    const struct row_delete_record record = record_of(head, command, removal, /* log_index */ 0);
     return err == OK ? choose_outcome(msg, head, &record, ret, why) : err;
 }
 
@@ -552,7 +586,9 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     struct head *head;
     enum err err = head_get(msg, slot, command->delete_.channel, &head, why);
     if (err == OK)
-        err = take_ranges(msg, head, &command->delete_, &removal, why);
+        err = normalize_ranges(msg, head, &command->delete_, &removal, why);
+    /* A forgotten channel gets no delete record, which would need its name. But an undo must still learn of the
+     * request. */
     if (err == OK && may_mean_forgotten(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
@@ -562,10 +598,10 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
     } else if (asks_for_seqs(head, command, &removal) && !is_outdated(slot, head, command)) {
-        if (head_is_changed(msg, head)) /* reads do not see the rows in the open batch */
+        if (head_is_changed_in_batch(msg, head)) /* reads do not see the rows in the open batch */
             err = msg_apply_flush(msg, why);
         if (err == OK)
-            err = plan(msg, head, command, &removal, &outcome, why);
+            err = plan_delete(msg, head, command, &removal, &outcome, why);
         if (err != OK)
             return err;
     }
@@ -584,12 +620,12 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     struct head *head;
     enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
     if (err == OK)
-        err = take_ranges(reader, head, &command->delete_, &removal, why);
+        err = normalize_ranges(reader, head, &command->delete_, &removal, why);
 
     if (err == OK && may_mean_forgotten(head, command))
         err = forget_find(reader->store, reader->snapshot, slot->id, head->channel, &(struct forgotten){0}, why);
     if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
-        err = plan(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
+        err = plan_delete(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
 
     reader->has_passed_damage = false; /* delete_apply reports the damage */
     return err;
@@ -606,19 +642,21 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
                      struct row_deleted *tail)
 {
     struct range hole = {head->last_seq + 1, end};
+    /* Use the code of a delete: *tail becomes the one deleted range that put_merged stores. */
     struct removal removal = {.merged = tail, .merged_count = 1, .deleted_count = end - head->last_seq};
     assert(hole.start <= hole.end);
 
     /* Deleted ranges must not touch. So the hole extends a range that ends at the last seq. It has no messages, so
      * the totals stay the same. */
     if (head->last_seq > 0 && tail->end == head->last_seq)
-        replace_old(msg, head, tail, &removal);
+        plan_to_replace(msg, head, tail, &removal);
     else
         *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
     tail->end = end;
     head->last_seq = end;
     put_merged(msg, slot, head, &removal);
 
+    /* If the list of skipped seqs is full, the hole counts as deleted. */
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

@@ -15,6 +15,20 @@
  * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
  * 4. USER_BLOCKED if the sender of the message is blocked.
  * 5. The payload is replaced.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - The *running totals* in a message row are the size and hash of all messages of the channel up to that one.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - A *delta* copies the changed rows of a slot to a replica that is far behind.
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
  */
 #include <string.h>
 
@@ -28,16 +42,17 @@ struct edit_target {
     struct msg_edit_result result;
 };
 
-static enum err read_fault(const struct head *head, enum err err, uint64_t seq, struct why *why)
+/* Describes a failed read of a message in `why`. The message must exist, so a missing row is reported as damage. */
+static enum err message_read_error(const struct head *head, enum err err, uint64_t seq, struct why *why)
 {
     return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                    "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* An edit with `erase` is a duplicate only if the first edit was an erasure too. Looks that up in the delete log,
- * and otherwise clears target->result.duplicate. */
-static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
+/* Called for an edit with `erase` that looks like a duplicate. It is one only if the first edit was an erasure too.
+ * Looks that up in the delete log, and clears target->result.duplicate if it was not, or if its record is gone. */
+static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
     enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
     if (err != OK)
@@ -59,8 +74,9 @@ static enum err check_erased(struct msg *msg, uint32_t slot, struct edit_target 
     return OK;
 }
 
-/* Whether the last edit of a message has replaced the expected version with the payload of `edit`. */
-static bool is_result_of(const struct row_message *row, const struct command_edit *edit)
+/* Whether `edit` is a retry of the message's last edit: that edit has replaced the expected version with the same
+ * payload. */
+static bool is_last_edit(const struct row_message *row, const struct command_edit *edit)
 {
     if (row->edit.log_index == 0 || message_version(&row->body) != edit->expected_version + 1)
         return false;
@@ -68,15 +84,15 @@ static bool is_result_of(const struct row_message *row, const struct command_edi
 }
 
 /* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
-static enum err look_up(struct msg *msg, struct slot *slot, const struct command *command, struct edit_target *ret,
-                        struct why *why)
+static enum err look_up_target(struct msg *msg, struct slot *slot, const struct command *command,
+                               struct edit_target *ret, struct why *why)
 {
     const struct command_edit *edit = &command->edit;
     *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
 
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
-    if (err == OK && head_is_changed(msg, head))
+    if (err == OK && head_is_changed_in_batch(msg, head))
         err = msg_apply_flush(msg, why);
     if (err != OK || edit->seq > head->last_seq)
         return err;
@@ -89,21 +105,21 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
     if (err == ERR_NOT_FOUND)
         err = store_get_message(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &msg->value, &ret->row);
     if (err != OK)
-        return read_fault(head, err, edit->seq, why);
+        return message_read_error(head, err, edit->seq, why);
 
     const struct message_body *body = &ret->row.body;
     ret->result = (struct msg_edit_result){.version = message_version(body), .edited_ms = body->edited_ms};
-    if (!is_result_of(&ret->row, edit))
+    if (!is_last_edit(&ret->row, edit))
         return OK;
 
     ret->result.duplicate = true;
     ret->result.delete_index = ret->row.edit.log_index;
 
     bool erases = (command->flags & COMMAND_ERASE) != 0;
-    return erases ? check_erased(msg, slot->id, ret, why) : OK;
+    return erases ? check_duplicate_was_erasure(msg, slot->id, ret, why) : OK;
 }
 
-/* Sets VERSION_MISMATCH or USER_BLOCKED, unless look_up has already decided the result. */
+/* Sets VERSION_MISMATCH or USER_BLOCKED, unless look_up_target has already found an error or a duplicate. */
 static void check_conditions(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
 {
     if (result->err != OK || result->duplicate)
@@ -115,7 +131,7 @@ static void check_conditions(struct msg_edit_result *result, const struct comman
 }
 
 /* Writes the new version of the message, and updates the digest and the channel row. */
-static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct edit_target *target)
+static void replace_payload(struct msg *msg, struct slot *slot, const struct entry *entry, struct edit_target *target)
 {
     const struct command_edit *edit = &entry->command->edit;
     const struct row_message *old = &target->row;
@@ -145,7 +161,7 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
 
     store_put_message(msg->batch, slot->id, head->channel, edit->seq, &row);
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
-    slot_add(slot, change);
+    slot_digest_add(slot, change);
 
     /* The size of a channel is totals.bytes - deleted_bytes, so a longer payload lowers deleted_bytes (modulo 2^64). */
     head->row.deleted_bytes -= more_bytes;
@@ -155,6 +171,7 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
 
+    /* A longer payload can bring the channel above its size limit. */
     if (retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits_in_force(slot, head).max_bytes))
         expiry_check_now(msg, slot->id, head->channel);
 
@@ -172,11 +189,12 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
                                        .ranges = &(struct range){edit->seq, edit->seq},
                                        .ranges_count = 1,
                                        .origin = edit->origin};
-    record.origin.previous_index = 0;
+    record.origin.previous_index = 0; /* an edit has only one record, so there is no previous one to point to */
     record.origin.erases = (entry->command->flags & COMMAND_ERASE) != 0;
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
 
+    /* Ask for an immediate purge. */
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
 
@@ -188,14 +206,14 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
 enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     struct edit_target target;
-    enum err err = look_up(msg, slot, entry->command, &target, why);
+    enum err err = look_up_target(msg, slot, entry->command, &target, why);
     if (err != OK)
         return err;
 
     struct msg_edit_result *result = &target.result;
     check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
-        replace(msg, slot, entry, &target);
+        replace_payload(msg, slot, entry, &target);
         put_record(msg, slot, entry, &target.row);
     }
 
@@ -216,9 +234,9 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
                     struct why *why)
 {
     struct edit_target target;
-    enum err err = look_up(reader, slot, command, &target, why);
+    enum err err = look_up_target(reader, slot, command, &target, why);
 
-    check_conditions(&target.result, &command->edit, false);
+    check_conditions(&target.result, &command->edit, /* is_blocked */ false);
     bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
     *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
     return err;
@@ -283,7 +301,7 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
     for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {
         assert_in_tests(head->row.edited_count > 0);
         store_remove_edit(msg->batch, slot->id, head->channel, edits->items[i].seq);
-        slot_sub(slot, edits->items[i].excess.digest);
+        slot_digest_sub(slot, edits->items[i].excess.digest);
         bytes += edits->items[i].excess.bytes;
         head->row.edited_count--;
     }

@@ -5,13 +5,26 @@
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
  * an empty channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never makes a
- * channel due earlier. */
+ * channel due earlier.
+ *
+ * Terms:
+ * - *Retention* deletes messages by limits on their age, number or size. A *rule* sets limits for many channels.
+ * - A *ttl* is the time to live of one message. The *ttl index* lists the messages that have one.
+ * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
+ * - A *forgotten* channel was removed together with its name (forget.c). */
 #include "msg/apply/expiry.h"
 
 #include <stdlib.h>
 
 #include "msg/retention.h"
 #include "store/ttl.h"
+
+enum { DUE_NOW = 0 }; /* a due_ms that is always in the past */
 
 /* ---- notifications for the leader -------------------------------------------------------------- */
 /* The notifications of one written batch. */
@@ -20,7 +33,8 @@ struct due_notes {
     struct buf encoded;
 };
 
-static void note_fields(struct codec *codec, uint32_t *slot, struct msg_due *due)
+/* Writes or reads one notification, depending on the codec. */
+static void notification_fields(struct codec *codec, uint32_t *slot, struct msg_due *due)
 {
     codec_u32(codec, slot, SLOTS_MAX - 1);
     codec_u8(codec, &due->channel.type, UINT8_MAX);
@@ -29,10 +43,10 @@ static void note_fields(struct codec *codec, uint32_t *slot, struct msg_due *due
 }
 
 /* Adds a notification to those of the open batch. */
-static void note(struct msg *msg, uint32_t slot, struct msg_due due)
+static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 {
     struct codec codec = codec_writer(&msg->open_notes);
-    note_fields(&codec, &slot, &due);
+    notification_fields(&codec, &slot, &due);
 }
 
 void expiry_publish(struct msg *msg)
@@ -62,7 +76,7 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
         while (on_due != NULL && reader_left(&codec.in) > 0) {
             struct msg_due due;
             uint32_t slot;
-            note_fields(&codec, &slot, &due);
+            notification_fields(&codec, &slot, &due);
             assert(!codec.in.failed);
             on_due(arg, slot, &due);
         }
@@ -75,7 +89,7 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 
 void expiry_done(struct msg *msg)
 {
-    msg_take_due(msg, NULL, NULL);
+    msg_take_due(msg, /* on_due */ NULL, NULL); /* frees the notifications that no one has taken */
     buf_done(&msg->open_notes);
 }
 
@@ -83,7 +97,9 @@ struct retention own_limits(const struct row_channel *row)
 {
     struct msg_channel own = {0};
     retention_decode(row->retention, &own);
-    return (struct retention){own.retention_max_age_ms, own.retention_max_messages, own.retention_max_bytes, 0};
+    return (struct retention){.max_age_ms = own.retention_max_age_ms,
+                              .max_messages = own.retention_max_messages,
+                              .max_bytes = own.retention_max_bytes};
 }
 
 struct retention limits_in_force(const struct slot *slot, const struct head *head)
@@ -106,7 +122,9 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
 
-    struct msg_due due = {head->channel, due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
+    struct msg_due due = {.channel = head->channel,
+                          .due_ms = due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
+                          .ttl_from_ms = MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
     uint64_t count = head->last_seq - head->row.deleted_count;
     store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
@@ -122,15 +140,15 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
 
     if (retention_is_exceeded(count, limits.max_messages) ||
         retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
-        due.due_ms = 0;
+        due.due_ms = DUE_NOW;
 
     if (due.due_ms != MSG_NEVER)
-        note(msg, slot->id, due);
+        notify(msg, slot->id, due);
 }
 
 void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel)
 {
-    note(msg, slot, (struct msg_due){channel, 0, MSG_NEVER});
+    notify(msg, slot, (struct msg_due){.channel = channel, .due_ms = DUE_NOW, .ttl_from_ms = MSG_NEVER});
 }
 
 /* ---- commands ---------------------------------------------------------------------------------- */
@@ -143,6 +161,7 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
 
     store_value_init(&value);
     enum err err = store_get_slot_value(store, snapshot, slot, STORE_SLOT_RULES, &value, &bytes);
+    /* Revision 0 means that no rules were ever set, so it is never stored. */
     if (err == OK && (!retention_rules_decode(bytes, arena, ret) || ret->revision == 0))
         err = ERR_CORRUPT;
     store_value_done(&value);
@@ -151,7 +170,8 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
     return OK;
 }
 
-/* Sets the rules of a slot in memory. Slots with the same rules share them. */
+/* Sets the rules of a slot in memory. Slots with the same rules share one copy in msg->rule_sets, which has the encoded
+ * rules in `bytes`, and the decoded ones in `derived`. */
 static void rules_share(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
     struct buf encoded = BUF_INIT;
@@ -183,20 +203,21 @@ enum err rules_load(struct msg *msg, struct slot *slot, struct why *why)
     return err;
 }
 
+/* Replaces the rules of a slot in the store, in the digest and in memory. All its channels are then due for a check. */
 static void rules_put(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
     assert(rules->revision > slot->rules.revision); /* older rules may lack a legal hold */
     struct bytes old = slot->encoded_rules == NULL ? BYTES_NONE : slot->encoded_rules->bytes;
-    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, old));
+    slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, old));
 
     rules_share(msg, slot, rules);
-    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
+    slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
     expiry_check_now(msg, slot->id, (struct channel){0});
 }
 
-/* Whether a command takes effect. A copy from slot 0 replaces any earlier revision. A change applies only in slot 0,
- * and only to the revision before it. */
+/* Whether a RULES command takes effect. Rules are changed only in slot 0, one revision at a time, and then copied to
+ * the other slots. A copy replaces any earlier revision. */
 static bool accepts_rules(const struct slot *slot, const struct command_rules *command)
 {
     uint64_t revision = command->rules.revision;
@@ -208,15 +229,16 @@ static bool accepts_rules(const struct slot *slot, const struct command_rules *c
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_rules *command = &entry->command->rules;
-    bool fits = accepts_rules(slot, command);
-    if (fits)
+    bool is_accepted = accepts_rules(slot, command);
+    if (is_accepted)
         rules_put(msg, slot, &command->rules);
 
-    /* A former rule or hold can name a channel that is forgotten by now, or will be. */
+    /* A former rule or hold can have the name of a channel that is forgotten by now, or will be. So it must be
+     * purged. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
     if (entry->result != NULL)
-        entry->result->has_set_rules = fits;
+        entry->result->has_set_rules = is_accepted;
 }
 
 enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop, struct why *why)

@@ -16,6 +16,25 @@
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
  * intermediate state is valid, even if a new message then keeps the channel alive.
+ *
+ * Terms:
+ * - The channel's *name* is its id, which can be personal data. Its *pseudonym* is a hash of the name, with name_key as
+ *   the key. Its *trace* identifies it by a number.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - A *deleted range* is a row that says that the seqs from A to B are deleted.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *generation* is the dedup rows of one period of time, which expire together.
+ * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
  */
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
@@ -41,6 +60,7 @@ struct forget {
 
 /* ---- the last seq of a forgotten name --------------------------------------------------------- */
 
+/* Reads the row of a pseudonym: the last seq of the forgotten channel, and its seal. last_seq is 0 if there is none. */
 static enum err read_forgotten(const struct msg *msg, uint32_t slot, struct channel pseudonym, struct forgotten *ret,
                                struct why *why)
 {
@@ -56,8 +76,8 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
 {
     struct row_deleted old_row = row_forgotten(old), row = row_forgotten(new);
     if (old.last_seq > 0)
-        slot_sub(slot, row_deleted_hash(slot->id, pseudonym, &old_row));
-    slot_add(slot, row_deleted_hash(slot->id, pseudonym, &row));
+        slot_digest_sub(slot, row_deleted_hash(slot->id, pseudonym, &old_row));
+    slot_digest_add(slot, row_deleted_hash(slot->id, pseudonym, &row));
     store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
@@ -79,7 +99,7 @@ static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                      struct delete_demand demand, struct why *why)
 {
-    if (slot->state.forgotten == 0)
+    if (slot->state.forgotten == 0) /* the slot has never forgotten a channel */
         return OK;
 
     struct pseudonym space;
@@ -92,7 +112,8 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
         return err;
 
     put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
-    /* A delta has no rows of pseudonyms. So a replica that misses this entry needs a full copy, as after a FORGET. */
+    /* A delta has no rows of pseudonyms. So a replica that misses this entry needs a full install, as after a
+     * FORGET. */
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     return OK;
 }
@@ -129,15 +150,17 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
 
 /* ---- rows that stay without the name ---------------------------------------------------------- */
 
+/* Adds a delete record without a channel name to the open batch, to the digest, and to the slot's count. */
 static void put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
 {
     assert(record->channel.id.len == 0);
     store_put_delete_record(msg->batch, slot->id, record);
-    slot_add(slot, row_delete_record_hash(slot->id, record));
+    slot_digest_add(slot, row_delete_record_hash(slot->id, record));
     slot->state.delete_records++;
 }
 
-/* Replaces the channel's name in its delete records with a trace, until the steps run out. */
+/* Replaces the channel's name in its delete records with a trace, until the command has used its FORGET_STEPS_MAX
+ * steps. Continues after the last record that an earlier command has changed. */
 static enum err anonymize_records(struct forget *forget)
 {
     struct msg *msg = forget->msg;
@@ -151,7 +174,7 @@ static enum err anonymize_records(struct forget *forget)
         /* Remove the record together with its index rows, whose keys have the name. Then write it again without the
          * name. */
         store_remove_delete_record(msg->batch, slot->id, &record);
-        slot_sub(slot, row_delete_record_hash(slot->id, &record));
+        slot_digest_sub(slot, row_delete_record_hash(slot->id, &record));
         assert_in_tests(slot->state.delete_records > 0);
         slot->state.delete_records--;
         record.channel.id = BYTES_NONE;
@@ -164,7 +187,7 @@ static enum err anonymize_records(struct forget *forget)
     return store_iter_done(iter);
 }
 
-/* Moves a dedup row to CHANNEL_FORGOTTEN, and records the progress. */
+/* Moves a dedup row to CHANNEL_FORGOTTEN, which has no real name, and records the progress in forget->at. */
 static void anonymize_dedup_row(struct forget *forget, struct generation *generation, const struct store_row *old)
 {
     struct slot *slot = forget->slot;
@@ -175,13 +198,14 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
     store_remove_dedup(forget->msg->batch, slot->id, generation->id, old->channel, id);
     store_put_dedup(forget->msg->batch, slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup);
     generation->digest = hash128_add(generation->digest, change);
-    slot_add(slot, change);
+    slot_digest_add(slot, change);
 
     forget->at.generation = generation->id;
     forget->at.id = id;
 }
 
-/* Moves the channel's dedup rows of one generation, until the steps run out. */
+/* Moves the channel's dedup rows of one generation to CHANNEL_FORGOTTEN, until the command has used its
+ * FORGET_STEPS_MAX steps. */
 static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
     struct store_raw_range range = {
@@ -202,8 +226,8 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
             anonymize_dedup_row(forget, generation, &row);
     }
 
-    enum err done = store_raw_done(raw);
-    return err == OK ? done : err;
+    enum err close_err = store_raw_done(raw);
+    return err == OK ? close_err : err;
 }
 
 /* ---- rows that are removed -------------------------------------------------------------------- */
@@ -216,30 +240,29 @@ static enum err remove_user(struct forget *forget, struct bytes from_uid)
     struct row_user_channel row;
     enum err err = store_get_user_channel(msg->store, msg->snapshot, slot->id, from_uid, forget->channel, &row);
     if (err == OK) {
-        slot_sub(slot, row_user_channel_hash(slot->id, forget->channel, from_uid, &row));
+        slot_digest_sub(slot, row_user_channel_hash(slot->id, forget->channel, from_uid, &row));
         store_remove_user_channel(msg->batch, slot->id, from_uid, forget->channel);
     }
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* A visitor that only notes that there is a row, and stops. */
-static bool note_row(void *has_row, const struct row_ttl *row)
+/* The visitor of remove_ttls, which only wants to know whether the ttl index has a row. */
+static bool stop_at_first_row(void *has_row, const struct row_ttl *row)
 {
     (void)row;
     *(bool *)has_row = true;
     return false;
 }
 
-/*
- * Removes the channel's rows from the ttl index, including damaged ones. It first checks for a row, because most
- * channels have none and a range tombstone is costly.
- */
+/* Removes the channel's rows from the ttl index (the list of messages that have their own expiry time), including
+ * damaged rows. It first checks for a row, because most channels have none, and removing a range of keys is costly in
+ * RocksDB. */
 static enum err remove_ttls(struct forget *forget)
 {
     struct msg *msg = forget->msg;
     bool has_row = false;
-    enum err err =
-        store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, 0, note_row, &has_row);
+    enum err err = store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, /* from_ms */ 0,
+                                    stop_at_first_row, &has_row);
 
     if (has_row || err == ERR_CORRUPT)
         store_remove_ttls(msg->batch, forget->slot->id, forget->channel);
@@ -258,16 +281,16 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     /* An empty channel has one deleted range, which covers all its seqs. */
     if (head->last_seq > 0) {
         struct row_deleted all;
-        enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, 1, &all);
+        enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, /* seq */ 1, &all);
         if (err != OK)
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         if (all.end != head->last_seq)
             return ERR_CORRUPT;
-        slot_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
-        store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, 1);
+        slot_digest_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
+        store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, /* count */ 1);
     }
 
-    slot_sub(slot, head->row_hash);
+    slot_digest_sub(slot, head->row_hash);
     store_remove_channel(msg->batch, slot->id, head->channel);
     slot->state.channels--;
 
@@ -276,8 +299,8 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
 }
 
 /* Removes the name from as many rows as one command may change. Sets *ret_is_gone if it has removed the channel row. */
-static enum err change_rows(struct forget *forget, const struct head *head, const struct command_forget *command,
-                            bool *ret_is_gone)
+static enum err remove_name_from_rows(struct forget *forget, const struct head *head,
+                                      const struct command_forget *command, bool *ret_is_gone)
 {
     assert(forget->msg->touched_count == 0); /* the reads below do not see the open batch */
 
@@ -286,8 +309,10 @@ static enum err change_rows(struct forget *forget, const struct head *head, cons
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
         if (state->generations[i].rows != 0)
             err = anonymize_dedup_rows(forget, &state->generations[i]);
+
+    /* Keep the user rows until all else is done, because a delete job finds the channel through them. */
     if (forget->steps >= FORGET_STEPS_MAX)
-        return err; /* keep the user rows until the end, because a job finds the channel through them */
+        return err;
 
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
@@ -324,7 +349,8 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* A channel row that was written after the plan may mean that the command's list of users is incomplete. */
+    /* The leader has listed the channel's users at the log index planned_at. If the channel row was written later, that
+     * list may be incomplete. */
     bool is_outdated = head->row.log_index > command->planned_at;
     bool has_messages = head->row.deleted_count != head->last_seq;
     if (!head->exists || is_outdated || has_messages)
@@ -347,23 +373,26 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                                       .token_prefix = command->token_prefix,
                                       .foreign_consumers = command->foreign_consumers},
                             .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
-    err = change_rows(&forget, head, command, &is_gone);
+    err = remove_name_from_rows(&forget, head, command, &is_gone);
     if (err != OK) {
         entry_discard(msg);
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
 
+    /* The keys of the removed user rows have names, and stay in the files until a purge. */
     if (command->users_count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
 
+    /* Store the progress for the next command, unless the channel is gone. */
     head->row.forgotten = forget.at;
     if (is_gone)
         put_last_record(&forget, head, entry);
     else /* keep the row's log index, so that commands with the same planned_at still apply */
         head_put_row(msg, slot, head, head->row.log_index);
 
+    /* Update the slot's values. Its first FORGET fixes the key of all pseudonyms. */
     if (slot->state.forgotten == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
@@ -371,10 +400,11 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     slot->state_changed = true;
 
+    /* Remove the name from memory too. forget_check runs this function without msg->recent. */
     if (msg->recent != NULL)
         recent_forget(msg->recent, slot->id, entry->index, head->channel);
-    head_forget(msg, head);
-    users_forget(msg);
+    head_uncache(msg, head);
+    users_clear_caches(msg);
     return OK;
 }
 

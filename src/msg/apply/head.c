@@ -14,6 +14,15 @@
  * Pages use the heads too, from other threads (head_copy). An entry changes a channel only after head_get, which raises
  * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a
  * snapshot has not changed since that snapshot, and is not being changed now.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *applied index* of a slot is the log index of its last applied entry.
+ * - A *seq* is the number of a message in its channel.
+ * - The *running totals* are the size and hash of all messages that a channel has had.
+ * - A *page* is the answer to a read of a channel's messages.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -71,7 +80,7 @@ static void unlock_heads(struct msg *msg)
     (void)error;
 }
 
-bool head_is_changed(const struct msg *msg, const struct head *head)
+bool head_is_changed_in_batch(const struct msg *msg, const struct head *head)
 {
     return head->batch_no == msg->batch_no;
 }
@@ -93,7 +102,8 @@ struct channel_rows head_rows(const struct msg *msg, const struct head *head)
     return (struct channel_rows){msg->store, msg->snapshot, head->slot, head->channel, &head->row};
 }
 
-static enum err read_fault(const struct head *head, enum err err, const char *what, struct why *why)
+/* Describes in `why` that `what` of the head's channel cannot be read. Returns err. */
+static enum err head_read_error(const struct head *head, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of channel %u/'%.*s' in slot %u", what, head->channel.type,
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
@@ -108,9 +118,9 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
         return OK;
     }
     if (err != OK)
-        return read_fault(head, err, "row", why);
+        return head_read_error(head, err, "row", why);
     if (head->row.retention.len > MSG_RETENTION_BYTES)
-        return read_fault(head, ERR_CORRUPT, "settings", why);
+        return head_read_error(head, ERR_CORRUPT, "settings", why);
 
     head->exists = true;
     head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
@@ -137,16 +147,18 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     struct found_message last;
     enum err err = rows_find_newest(head_rows(msg, head), &msg->value, &last);
     if (err != OK)
-        return err == ERR_NOT_FOUND ? OK : read_fault(head, err, "last message", why);
+        return err == ERR_NOT_FOUND ? OK : head_read_error(head, err, "last message", why);
 
     head->last_seq = last.seq;
     head->last_timestamp_ms = last.timestamp_ms;
     head->totals = last.totals;
+    /* A message id contains the log index of the entry that stored the message. */
     if (message_id_log_index(last.message_id) > slot->applied.index)
-        return read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
+        return head_read_error(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
     return OK;
 }
 
+/* Fills a new head from the store. head->slot and head->channel must be set. */
 static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
     enum err err = load_row(msg, head, why);
@@ -157,8 +169,8 @@ static enum err head_load(struct msg *msg, const struct slot *slot, struct head 
     return err;
 }
 
-/* One thread writes the counters, so they need no atomic addition. */
-static void count(atomic_uint_fast64_t *counter, int64_t change)
+/* Adds to a statistic of the cache. Only one thread writes these counters, so they need no atomic addition. */
+static void add_to_counter(atomic_uint_fast64_t *counter, int64_t change)
 {
     atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + (uint64_t)change,
                           memory_order_relaxed);
@@ -178,7 +190,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     uint8_t space[HEAD_KEY_MAX];
     struct bytes key = head_key(slot->id, channel, space);
     struct head *head = map_find(msg->heads, key);
-    count(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
+    add_to_counter(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
 
     /* The caller is about to change the head, so head_copy must not use it for a snapshot from before this entry. */
     if (head != NULL) {
@@ -191,6 +203,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
         return OK;
     }
 
+    /* The head is not in the cache: load it, and add it. */
     head = alloc_zero(sizeof(*head) + channel.id.len);
     head->slot = slot->id;
     memcpy(head->id_bytes, channel.id.data, channel.id.len);
@@ -202,7 +215,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     }
 
     head->bytes = (uint32_t)(sizeof(*head) + channel.id.len + key.len + head->row.skipped.len + HEAD_OVERHEAD_BYTES);
-    count(&msg->heads_bytes, head->bytes);
+    add_to_counter(&msg->heads_bytes, head->bytes);
     head->valid_from = slot->applied.index + 1;
     lock_heads(msg);
     map_put(msg->heads, key, head);
@@ -214,6 +227,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
 
 void heads_publish(struct msg *msg)
 {
+    /* No work is needed under the lock. A thread that takes it later sees all that this thread has written before. */
     lock_heads(msg);
     unlock_heads(msg);
 }
@@ -243,7 +257,8 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
     bool is_copied = is_valid && head->exists;
     if (is_copied) {
         copy_row(&head->row, space, ret_row);
-        *ret_last = (struct found_message){head->last_seq, 0, head->last_timestamp_ms, head->totals};
+        *ret_last = (struct found_message){
+            .seq = head->last_seq, .timestamp_ms = head->last_timestamp_ms, .totals = head->totals};
     }
     unlock_heads(msg);
     return is_copied;
@@ -266,12 +281,13 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     assert_in_tests(head->row.edited_count <= head->last_seq - head->row.deleted_count);
 
     if (head->exists) {
-        slot_sub(slot, head->row_hash);
+        slot_digest_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* The number is unique: an entry creates at most ENTRY_MESSAGES_MAX channels, and state.channels differs for
-         * each of them. */
-        head->row.number = message_id_of(0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
+        /* The number identifies the channel in its slot without its name. It has the layout of a message id: the log
+         * index, and a position in the entry. It is unique, because an entry creates at most ENTRY_MESSAGES_MAX
+         * channels, and state.channels differs for each of them. */
+        head->row.number = message_id_of(/* slot */ 0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;
     }
@@ -281,15 +297,15 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     head->row.last_timestamp_ms = head->last_timestamp_ms;
     head->row.totals_at_last = head->totals;
     head->row_hash = row_channel_hash(slot->id, head->channel, &head->row);
-    slot_add(slot, head->row_hash);
+    slot_digest_add(slot, head->row_hash);
     store_put_channel(msg->batch, slot->id, head->channel, &head->row);
     head_touch(msg, head);
 }
 
-void head_forget(struct msg *msg, struct head *head)
+void head_uncache(struct msg *msg, struct head *head)
 {
     uint8_t space[HEAD_KEY_MAX];
-    count(&msg->heads_bytes, -(int64_t)head->bytes);
+    add_to_counter(&msg->heads_bytes, -(int64_t)head->bytes);
     lock_heads(msg);
     map_remove(msg->heads, head_key(head->slot, head->channel, space));
     unlock_heads(msg);
@@ -297,10 +313,12 @@ void head_forget(struct msg *msg, struct head *head)
     head_free(head);
 }
 
+/* Removes a head from the cache. The store must already have all its changes. */
 static void evict(struct msg *msg, struct head *head)
 {
-    assert(!head_is_changed(msg, head)); /* the next load would not see the open batch, and use its seqs again */
-    head_forget(msg, head);
+    /* Otherwise the next load would not see the open batch, and the channel would use its seqs again. */
+    assert(!head_is_changed_in_batch(msg, head));
+    head_uncache(msg, head);
 }
 
 enum err heads_trim(struct msg *msg, struct why *why)
@@ -309,7 +327,7 @@ enum err heads_trim(struct msg *msg, struct why *why)
         struct head *head = CONTAINER_OF(list_first(&msg->heads_lru), struct head, lru);
 
         /* An evicted head is loaded again from the store, which must then have its changes. */
-        if (head_is_changed(msg, head)) {
+        if (head_is_changed_in_batch(msg, head)) {
             enum err err = msg_apply_flush(msg, why);
             if (err != OK)
                 return err;
@@ -319,11 +337,12 @@ enum err heads_trim(struct msg *msg, struct why *why)
     return OK;
 }
 
-void heads_forget(struct msg *msg, uint32_t slot)
+void heads_uncache_slot(struct msg *msg, uint32_t slot)
 {
     struct list *next;
 
-    /* From here on, head_copy refuses snapshots that were taken before. The slot's log indexes may repeat. */
+    /* The slot's rows were replaced, so its log indexes may repeat, and valid_from cannot tell old rows from new ones.
+     * With a new epoch, head_copy refuses all snapshots that were taken before. */
     atomic_fetch_add(&msg->heads_epoch, 1);
 
     for (struct list *at = msg->heads_lru.next; at != &msg->heads_lru; at = next) {

@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Enforces legal holds (base/hold.h). msg_apply asks this file before it runs any command, and only commands change
  * rows. So no route, job, rule or ttl can remove anything from a held channel, whenever it was planned. Code that
- * plans deletes also looks at the holds, but only to avoid commands that would be refused. */
+ * plans deletes also looks at the holds, but only to avoid commands that would be refused.
+ *
+ * Terms:
+ * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables. */
 #include "msg/apply/state.h"
 
 /* Returns the channel from which a command removes a payload or a name, or NULL if it removes neither. */
@@ -41,14 +48,15 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* msg_apply needs the head, to learn whether the entry names a channel that does not exist. */
+    /* Load the head, because msg_apply afterwards asks the cache whether the entry names a channel that does not
+     * exist. */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)
         return err;
 
-    /* The payload of a refused edit has no delete record, and a name in DROP_SENDERS may have no row. So schedule their
-     * purge from the Raft log. */
+    /* The refused command stays in the Raft log. An edit has a payload there, and DROP_SENDERS has user names, which no
+     * later delete may cover. So request their purge. */
     if (entry->command->kind == COMMAND_EDIT || entry->command->kind == COMMAND_DROP_SENDERS)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

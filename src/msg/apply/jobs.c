@@ -17,6 +17,23 @@
  * take no others.
  *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
+ *
+ * Terms:
+ * - A *selection* says which messages to delete: by users, channels and time.
+ * - The *names* of a job are the user names and the channel id or prefix in its selection. They can be personal data.
+ * - A *blocked* user is one whose new messages are refused.
+ * - The *index of users* has a *user row* for each user and channel in which that user has written.
+ * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *floor* is the log index up to which old records may have been removed from the delete log.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
  */
 #include "msg/apply/jobs.h"
 
@@ -55,7 +72,8 @@ struct search {
     enum err err;
 };
 
-/* Reads the job of an index entry into search->found. Returns whether the search continues. */
+/* The visitor of run_search: reads the job of an index entry into search->found. Returns whether the search
+ * continues. */
 static bool add_found(void *arg, const struct job_entry *entry)
 {
     struct search *search = arg;
@@ -74,6 +92,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     return true;
 }
 
+/* Reads the jobs that search->range of an index lists, up to search->last_number. */
 static enum err run_search(struct search *search, struct job_rows *ret, struct why *why)
 {
     struct job_source source = search->source;
@@ -89,7 +108,7 @@ static enum err run_search(struct search *search, struct job_rows *ret, struct w
 
 enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why)
 {
-    return run_search(&(struct search){source, range, .last_number = UINT64_MAX}, ret, why);
+    return run_search(&(struct search){.source = source, .range = range, .last_number = UINT64_MAX}, ret, why);
 }
 
 enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why)
@@ -101,17 +120,19 @@ enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows
     /* Different ids can have the same hash. */
     for (uint32_t i = 0; err == OK && i < found.count && ret->count == 0; i++)
         if (bytes_is_equal(found.rows[i].job, id))
-            *ret = (struct job_rows){&found.rows[i], 1, 1};
+            *ret = (struct job_rows){.rows = &found.rows[i], .count = 1, .capacity = 1};
     return err;
 }
 
 enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
                            struct why *why)
 {
+    /* This index is ordered by the log index of a job's last change, so the search ends at the new floor. */
     struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
     struct job_rows passed;
     enum err err = run_search(&search, &passed, why);
 
+    /* A job that blocks a user stays as it is. One that waits for the end of a legal hold is renewed (jobs_renew). */
     *ret = (struct expired_jobs){0};
     for (uint32_t i = 0; i < passed.count; i++) {
         if (passed.rows[i].blocks)
@@ -131,30 +152,32 @@ static struct job_source source_of(struct msg *msg, uint32_t slot)
 
 /* ---- the state in memory ---------------------------------------------------------------------- */
 
-/* Returns what a running job counts towards RUNNING_NAMES_MAX_BYTES. Short names count for more than their length,
- * because each costs a lookup in every step of the job. */
-static uint64_t names_bytes(const struct row_delete_job *row)
+/* Returns what a running job counts towards RUNNING_NAMES_MAX_BYTES, the slot's limit on user names. Each name counts
+ * for more than its length, because it costs a lookup in every step of the job. */
+static uint64_t counted_names_bytes(const struct row_delete_job *row)
 {
     enum { BYTES_PER_USER = 64 };
     return row->selection.from_uid.len + (uint64_t)selection_count_users(&row->selection) * BYTES_PER_USER;
 }
 
+/* Adds a job that has begun, or was loaded, to what the slot keeps in memory about its running jobs. */
 static void add_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     slot->running_jobs++;
-    slot->running_names_bytes += names_bytes(row);
+    slot->running_names_bytes += counted_names_bytes(row);
     slot->running_erasures += row->erases;
     atomic_fetch_add(&msg->running_erasures, row->erases);
     users_begin_job(msg, slot, row);
 }
 
-/* `row` must still have its names. */
+/* Takes back add_running for a job that ends. Call it before job_withhold clears the user names in `row`, because their
+ * size is subtracted here. */
 static void remove_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     assert_in_tests(slot->running_jobs > 0);
-    assert_in_tests(slot->running_names_bytes >= names_bytes(row));
+    assert_in_tests(slot->running_names_bytes >= counted_names_bytes(row));
     slot->running_jobs--;
-    slot->running_names_bytes -= names_bytes(row);
+    slot->running_names_bytes -= counted_names_bytes(row);
     slot->running_erasures -= row->erases;
     atomic_fetch_sub(&msg->running_erasures, row->erases);
     users_end_job(msg, slot, row->log_index);
@@ -165,7 +188,8 @@ bool msg_has_running_erasure(struct msg *msg)
     return atomic_load(&msg->running_erasures) > 0;
 }
 
-/* Blocks the user of an entry of the index of blocking jobs. If the slot is NULL, the entry is only read. */
+/* The visitor for the index of jobs that block a user: adds the entry's user to the blocked users in memory. Does
+ * nothing if the slot is NULL. */
 static bool load_block(void *slot_or_null, const struct job_entry *entry)
 {
     struct slot *slot = slot_or_null;
@@ -174,8 +198,9 @@ static bool load_block(void *slot_or_null, const struct job_entry *entry)
     return true;
 }
 
-/* Reads the running jobs and the blocked users into `slot`. If slot is NULL, it only makes the reads. */
-static enum err load(struct msg *msg, struct job_source source, struct slot *slot, struct why *why)
+/* Reads the running jobs and the blocked users into `slot`. If slot is NULL, it only makes the reads, which brings the
+ * rows into the store's cache and finds damage. */
+static enum err read_running_and_blocked(struct msg *msg, struct job_source source, struct slot *slot, struct why *why)
 {
     struct job_rows running;
     enum err err = jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), &running, why);
@@ -194,14 +219,14 @@ enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why)
     struct arena arena;
     arena_init(&arena);
     slot->blocks = msg->blocks;
-    enum err err = load(msg, (struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
+    enum err err = read_running_and_blocked(msg, (struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
     arena_done(&arena);
     return err;
 }
 
 enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why)
 {
-    return load(reader, source_of(reader, slot), NULL, why);
+    return read_running_and_blocked(reader, source_of(reader, slot), NULL, why);
 }
 
 /* ---- commands --------------------------------------------------------------------------------- */
@@ -215,11 +240,12 @@ static void put_job(struct msg *msg, struct slot *slot, const struct entry *entr
     row->changed_ms = entry->command->time_ms;
 
     if (old != NULL)
-        slot_sub(slot, row_delete_job_hash(slot->id, old));
-    slot_add(slot, row_delete_job_hash(slot->id, row));
+        slot_digest_sub(slot, row_delete_job_hash(slot->id, old));
+    slot_digest_add(slot, row_delete_job_hash(slot->id, row));
     store_put_delete_job(msg->batch, slot->id, old, row);
 }
 
+/* Whether the slot's limits on running jobs, and on their user names, allow one more job with this selection. */
 static bool has_room_for_job(const struct msg *msg, const struct slot *slot, const struct selection *selection)
 {
     /* A job begins in slot 0 first. The other slots allow more, because a refusal there leaves the job incomplete. */
@@ -227,7 +253,7 @@ static bool has_room_for_job(const struct msg *msg, const struct slot *slot, con
     if (slot->running_jobs >= factor * running_jobs_max(msg->slot_count))
         return false;
 
-    /* The limit on names spares jobs of one user, so that large jobs do not keep ordinary erasures out. */
+    /* The limit on names does not apply to a job of one user, so that large jobs do not keep ordinary erasures out. */
     return selection_count_users(selection) <= 1 || slot->running_names_bytes < factor * RUNNING_NAMES_MAX_BYTES;
 }
 
@@ -246,8 +272,8 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
 }
 
 /* Applies BEGIN. `known` has the job if the command is a repetition, which changes nothing. */
-static struct msg_job_result begin(struct msg *msg, struct slot *slot, const struct entry *entry,
-                                   const struct job_rows *known)
+static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
+                                       const struct job_rows *known)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
     if (known->count > 0)
@@ -261,7 +287,7 @@ static struct msg_job_result begin(struct msg *msg, struct slot *slot, const str
                                  .blocks = command->blocks,
                                  .has_blocked = command->blocks,
                                  .erases = command->erases,
-                                 .is_partial = slot->id == 0,
+                                 .is_partial = slot->id == 0, /* until the step SPREAD says that all slots have it */
                                  .origin = command->origin,
                                  .began_ms = command->began_ms != 0 ? command->began_ms : entry->command->time_ms};
 
@@ -296,7 +322,8 @@ static enum delete_job_state next_state(enum delete_job_state state, enum delete
     return DELETE_JOB_RUNNING;
 }
 
-/* Appends the numbers of the channels that have the selection's id. There is one for each type at most. */
+/* Appends the number (row_channel.number) of each channel that has the selection's id. There is at most one for each
+ * channel type. */
 static enum err list_channels_with_id(struct job_source source, const struct selection *selection, struct buf *numbers)
 {
     struct store_value value;
@@ -318,7 +345,8 @@ static enum err list_channels_with_id(struct job_source source, const struct sel
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Appends the numbers of the channels that have the selection's prefix. Stops when they are too many for a list. */
+/* Appends the number (row_channel.number) of each channel that has the selection's prefix. Stops after JOB_LIST_MAX + 1
+ * of them, so that the caller notices if they are too many. */
 static enum err list_channels_with_prefix(struct job_source source, const struct selection *selection,
                                           struct buf *numbers)
 {
@@ -330,7 +358,8 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
     return store_iter_done(iter);
 }
 
-/* Sets row->channels and row->channel_numbers if the job is about to lose its channel id or prefix. */
+/* For an ending job that is about to lose its channel id or prefix: lists the channels that these have selected in
+ * row->channel_numbers, and sets row->channels. If they are too many, the job gets no list. */
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
@@ -339,9 +368,11 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
+    /* The channel id belongs to another slot, so the job selects nothing here. It then concerns no consumer (a named
+     * reader of changes), and need not keep the list of the consumers that it does not concern. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
-        row->selection.foreign_consumers = BYTES_NONE; /* this part concerns no consumer, so it can save the space */
+        row->selection.foreign_consumers = BYTES_NONE;
         return OK;
     }
 
@@ -359,7 +390,8 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
 }
 
-/* Sets row->lists_left_rows and row->left_rows. `row` already has its final state. */
+/* For an ending job: lists in row->left_rows the ids of the user rows that it has selected but does not remove. Sets
+ * row->lists_left_rows unless they are too many, or the job has no users. row->state must already be the final one. */
 static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     struct buf ids = BUF_INIT;
@@ -376,8 +408,8 @@ static enum err list_left_rows(struct job_source source, struct row_delete_job *
     return err;
 }
 
-/* Adds to `numbers` the selected channels in which a user has a row, unless `listed` has them. Stops when they are too
- * many for a list. */
+/* Appends to `numbers` the number of each selected channel in which `user` has a user row. `listed` is the set of the
+ * numbers that are there already. Stops when they are more than JOB_USER_CHANNELS_MAX. */
 static enum err add_channels_of_user(struct job_source source, const struct selection *selection, struct bytes user,
                                      struct map *listed, struct buf *numbers)
 {
@@ -403,12 +435,14 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
             buf_put_le64(numbers, row.number);
     }
 
-    enum err done = store_iter_done(iter);
+    enum err close_err = store_iter_done(iter);
     store_value_done(&value);
-    return err == OK ? done : err;
+    return err == OK ? close_err : err;
 }
 
-/* Sets row->lists_user_channels and row->user_channels. `row` already has its final state. */
+/* For an ending job whose users matter to a purge of erasures: lists in row->user_channels the selected channels in
+ * which they have written. Sets row->lists_user_channels unless these are too many. row->state must already be the
+ * final one. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     if (!job_has_users(row) || !job_concerns_erasures(row))
@@ -434,7 +468,7 @@ static enum err list_user_channels(struct job_source source, struct row_delete_j
 }
 
 /* Records in the row of an ending job what its names have selected, because the row is about to lose these names. */
-static enum err list_selected(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_what_names_selected(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     enum err err = list_channels(source, row, why);
     if (err == OK)
@@ -442,27 +476,28 @@ static enum err list_selected(struct job_source source, struct row_delete_job *r
     return err == OK ? list_user_channels(source, row, why) : err;
 }
 
-/* Ends a job. `row` already has its final state, and still has its names. */
-static enum err end(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
-                    struct why *why)
+/* Ends a job, and completes `row`, which the caller then writes. row->state must already be the final one. The names
+ * must still be in `row`, because they are needed to find its channels and user rows. */
+static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
+                        struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
     assert(row->state != DELETE_JOB_RUNNING);
-    enum err err = list_selected(source_of(msg, slot->id), row, why);
+    enum err err = record_what_names_selected(source_of(msg, slot->id), row, why);
     if (err != OK)
         return err;
 
     /* Only a job that has deleted all its messages removes its rows from the index of users. */
     if (row->state == DELETE_JOB_DONE) {
         assert(command->step == DELETE_JOB_END); /* after any other end, a later job needs the index of users */
-        struct hash128 gone;
-        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
+        struct hash128 removed_hash;
+        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &removed_hash, why);
         if (err != OK) {
             entry_discard(msg);
             return err;
         }
-        slot_sub(slot, gone);
-        if (!hash128_is_equal(gone, (struct hash128){0}))
+        slot_digest_sub(slot, removed_hash);
+        if (!hash128_is_equal(removed_hash, (struct hash128){0}))
             store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                    (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
@@ -478,7 +513,8 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     return OK;
 }
 
-/* Applies any step but BEGIN to one job. CANCEL and UNBLOCK lift its block in every state. */
+/* Applies any step but BEGIN to one job. CANCEL and UNBLOCK lift the job's block of its user, even if the job has
+ * ended. SPREAD says that all slots have the job, so that it is no longer partial. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct row_delete_job *old, struct why *why)
 {
@@ -497,17 +533,18 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
 
     if (ends) {
         assert(old->state == DELETE_JOB_RUNNING); /* a job ends once */
-        enum err err = end(msg, slot, entry, &row, why);
+        enum err err = end_job(msg, slot, entry, &row, why);
         if (err != OK)
             return err;
     }
 
+    /* An ended job loses its names. */
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
 
-    /* For an erase, purge even if the job has deleted nothing in this slot: messages that the users had deleted
-     * themselves may still be in the files. Purge also after each later change of the job, because the floor
-     * passes a job only when its last change is purged (msg_find_unpurged_job). */
+    /* An ended erasure asks for an immediate purge, even if it has deleted nothing in this slot: messages that the
+     * users had deleted themselves may still be in the files. It asks again after each later change of its row, because
+     * the row can expire only when its last change is purged (msg_find_unpurged_job). */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
 
@@ -560,7 +597,7 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
         return err;
 
     if (command->step == DELETE_JOB_BEGIN) {
-        struct msg_job_result result = begin(msg, slot, entry, &concerned.jobs);
+        struct msg_job_result result = begin_job(msg, slot, entry, &concerned.jobs);
         if (entry->result != NULL)
             entry->result->job = result;
     } else {
@@ -579,7 +616,7 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
 
     /* A job that has ended may have removed user rows. Drop the cached ones, and make the next lookup write the open
      * batch. */
-    users_forget(msg);
+    users_clear_caches(msg);
     msg->users_removed_batch_no = msg->batch_no;
     return OK;
 }
@@ -591,12 +628,13 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (err != OK || concerned.jobs.count == 0)
         return err;
 
+    /* Only a command that ends the job reads more rows. Repeat the reads of end_job. */
     struct row_delete_job *job = &concerned.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
         return OK;
     job->state = (uint8_t)state;
-    err = list_selected(source_of(reader, slot), job, why);
+    err = record_what_names_selected(source_of(reader, slot), job, why);
     if (err != OK || state != DELETE_JOB_DONE)
         return err;
 
@@ -610,24 +648,25 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
 
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs)
 {
-    struct hash128 gone = {0};
+    struct hash128 removed_hash = {0};
     for (uint32_t i = 0; i < jobs->count; i++) {
-        gone = hash128_add(gone, row_delete_job_hash(slot, &jobs->rows[i]));
+        removed_hash = hash128_add(removed_hash, row_delete_job_hash(slot, &jobs->rows[i]));
         store_remove_delete_job(batch, slot, &jobs->rows[i]);
     }
-    return gone;
+    return removed_hash;
 }
 
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry)
 {
-    /* Any hold counts, because the job no longer knows its channels, and one hold can replace another. */
+    /* The job waits while the slot has any legal hold, because it no longer knows its channels, and one hold can
+     * replace another. */
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct row_delete_job row = jobs->rows[i];
         row.awaits_lift = slot->rules.holds.count > 0;
         put_job(msg, slot, entry, &jobs->rows[i], &row);
     }
 
-    /* The floor passes a job only when its last change is purged. */
+    /* Request a purge, because the floor can pass a job only when its last change is purged. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (jobs->count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
@@ -655,7 +694,8 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
         return;
 
-    /* Change a copy, because jobs_put_counts needs the old row too. */
+    /* Change a copy, because jobs_put_counts needs the old row too. `counted` maps the log index of a job to that
+     * copy. */
     struct row_delete_job *row = map_find_u64(counted, old->log_index);
     if (row == NULL) {
         row = arena_alloc(&msg->arena, sizeof(*row));

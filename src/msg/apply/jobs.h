@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg: the delete jobs of a slot (jobs.c). A delete job deletes the messages that match a
  * selector. The functions that read return the errors of the store. Thread: as state.h; those that take a snapshot:
- * any. */
+ * any.
+ *
+ * Terms:
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *floor* is the log index up to which old records may have been removed from the delete log.
+ * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
+ * - A *blocked* user is one whose new messages are refused. */
 #ifndef MSG_APPLY_JOBS_H
 #define MSG_APPLY_JOBS_H
 
@@ -51,6 +57,7 @@ void job_withhold(struct row_delete_job *row);
 /* Loads what a slot keeps of its jobs in memory: the running ones, and the blocked users. */
 MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);
 MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why); /* makes the same reads */
+/* Applies DELETE_JOB. */
 MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that job_apply would read. */
 MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command,

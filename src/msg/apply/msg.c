@@ -8,7 +8,16 @@
  *   - The state in memory (slots, heads, fresh dedup rows) is that after the last entry applied. The state in
  *     the store is that after the last flush.
  *   - An entry never reads a row from the store that the open batch changes. It finds the changes of appends in the
- *     cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first. */
+ *     cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *applied index* of a slot is the log index of its last applied entry.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
+ * - A *forgotten* channel was removed together with its name (forget.c). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +26,7 @@
 #include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
-enum { MEMORY_BYTES = 64 << 20, USER_FILTER_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
+enum { DEFAULT_MEMORY_BYTES = 64 << 20, DEFAULT_BATCH_MAX_BYTES = 4 * 1024 * 1024, USER_FILTER_MAX_BYTES = 64 << 20 };
 
 struct msg *msg_new(const struct msg_options *options)
 {
@@ -30,17 +39,18 @@ struct msg *msg_new(const struct msg_options *options)
     msg->slot_count = options->slot_count;
 
     /* The cache of user rows gets an eighth of the memory. The heads share the rest with the sets of dedup ids. */
-    uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : MEMORY_BYTES;
+    uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
-    msg->batch_max_bytes = options->batch_max_bytes != 0 ? options->batch_max_bytes : BATCH_MAX_BYTES;
+    msg->batch_max_bytes = options->batch_max_bytes != 0 ? options->batch_max_bytes : DEFAULT_BATCH_MAX_BYTES;
 
     msg->slots = alloc_array(msg->slot_count, sizeof(*msg->slots));
     msg->touched_slots = alloc_array(msg->slot_count, sizeof(*msg->touched_slots));
     msg->batch = store_batch_new(msg->store);
-    msg->batch_no = 1;
+    msg->batch_no = 1; /* not 0, which a head has if no batch has changed it */
 
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
+    /* The random nonce of this start of the node serves as a secret hash key. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
     msg->blocks = blocks_new(msg->slot_count);
 
@@ -69,11 +79,11 @@ void msg_free(struct msg *msg)
     expiry_done(msg);
     store_batch_free(msg->batch);
     heads_done(msg);
-    absent_forget(msg);
-    dedup_forget_fresh(msg);
+    absent_clear(msg);
+    dedup_clear_fresh(msg);
     arena_done(&msg->fresh_arena);
     arena_done(&msg->arena);
-    users_forget(msg);
+    users_clear_caches(msg);
     arena_done(&msg->users_arena);
     free(msg->user_filter);
     store_value_done(&msg->value);
@@ -105,10 +115,10 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     /* A new batch number marks all heads as unchanged, without visiting them. */
     msg->touched_count = 0;
     msg->batch_no++;
-    dedup_forget_fresh(msg);
+    dedup_clear_fresh(msg);
 
     heads_publish(msg);
-    enum err err = store_write(msg->store, msg->batch, false, why);
+    enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->finished_changes = 0;
     expiry_publish(msg);
     return err;
@@ -120,7 +130,8 @@ void entry_discard(struct msg *msg)
     store_batch_clear(msg->batch);
 }
 
-/* Sets the applied index, after the changes of the entry are in the open batch. */
+/* Sets the applied index, after the changes of the entry are in the open batch. Then keeps the open batch and the cache
+ * of heads within their size limits. */
 static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index, uint64_t term, struct why *why)
 {
     assert(index > slot->applied.index);
@@ -138,6 +149,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
     return heads_trim(msg, why);
 }
 
+/* Passes the command to the function that applies it, unless a legal hold (a ban on deleting) forbids it. */
 static enum err run_command(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct hold *hold = hold_against(slot, entry->command);
@@ -181,8 +193,9 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Whether a command that was just applied names a channel that does not exist. The command has loaded the heads of its
- * channels. Only a FORGET that changes rows evicts one, and then counts as true. */
+/* Whether a command that was just applied names a channel that does not exist. It is enough to ask the cache, because
+ * the command has loaded the heads of its channels. A FORGET that has changed rows has removed its head again, so the
+ * result is then true. */
 static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
@@ -216,7 +229,7 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
 /* Requests a purge if the entry has brought the name of a channel that does not exist into this node's files. The
  * channel may have been forgotten, and then nothing else would remove its name. The name is in the Raft log. After
  * DROP_TTLS it is also in the tables, as the key of a tombstone. */
-static void purge_absent_names(struct msg *msg, const struct slot *slot, const struct entry *entry)
+static void request_purge_of_absent_names(struct msg *msg, const struct slot *slot, const struct entry *entry)
 {
     const struct command *command = entry->command;
     if (names_absent_channel(msg, slot, command))
@@ -239,7 +252,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     const struct hash128 digest = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
-        purge_absent_names(msg, slot, entry);
+        request_purge_of_absent_names(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */
         assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);

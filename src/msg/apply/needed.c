@@ -2,7 +2,18 @@
 /* Reads the rows that a command will need, on any thread: to load them into the store's cache, and to find damage
  * before the command is logged. It runs the lookups of the apply functions on a temporary struct msg, called `reader`,
  * which never writes. The reader uses one snapshot, because the apply thread continues meanwhile, and rows of different
- * states could look inconsistent. */
+ * states could look inconsistent.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *part* of an append has its messages for one channel.
+ * - An *original* is the seq and time that an imported message brings from its source.
+ * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *floor* is the log index up to which old records may have been removed from the delete log.
+ * - A *blocked* user is one whose new messages are refused.
+ * - To *withhold* a payload is to take it out of a command before the command is logged (withhold.c). */
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
@@ -18,7 +29,8 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return err;
 
-    struct floor floor = floor_raised(state.floor, command, UINT64_MAX);
+    /* The command has no log index yet that could limit the floor. */
+    struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(state.floor, floor, part);
         struct store_iter *iter =
@@ -31,14 +43,17 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
 
     err = floor_read_jobs(reader, slot, state.floor, floor, &(struct expired_jobs){0}, &(struct job_rows){0}, why);
-    return err == OK ? proofs_remove_old(reader->store, NULL, slot, floor.requested, &(struct hash128){0}, why) : err;
+    if (err != OK)
+        return err;
+
+    /* Without a batch, proofs_remove_old only reads. */
+    return proofs_remove_old(reader->store, /* batch */ NULL, slot, floor.requested, &(struct hash128){0}, why);
 }
 
 /* Makes the reads of a command, without changing anything. */
 static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
 {
-    /* A stand-in for the slot. Its applied index is the highest possible, so that no message seems to be above it. */
-    struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
+    struct slot slot = slot_for_reading(id);
     struct consumers consumers;
     struct head *head;
 
@@ -76,6 +91,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
 /* Makes *ret a reader on a new snapshot of msg's store. End it with reader_close. */
 static void reader_open(struct msg *ret, const struct msg *msg)
 {
+    /* batch_no must not be 0, or each newly loaded head would count as changed by the open batch. */
     *ret = (struct msg){
         .store = msg->store, .snapshot = store_snapshot_new(msg->store), .blocks = msg->blocks, .batch_no = 1};
     heads_init(ret);
@@ -87,7 +103,7 @@ static void reader_open(struct msg *ret, const struct msg *msg)
 static void reader_close(struct msg *reader)
 {
     heads_done(reader);
-    users_forget(reader);
+    users_clear_caches(reader);
     arena_done(&reader->users_arena);
     store_value_done(&reader->value);
     arena_done(&reader->arena);
@@ -116,8 +132,8 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* A substitute for the head in the apply thread's cache, which this thread must not use. With these values, the
-     * lookups below skip no read. */
+    /* A substitute for the head in the apply thread's cache, which this thread must not use. It claims that the channel
+     * has deletes and has used all seqs, so that the lookups below skip no read. */
     struct head cached = {.slot = slot->id,
                           .channel = part->channel,
                           .exists = true,
@@ -133,7 +149,7 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
         err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
                                &part->originals[missing.message], &found, why);
 
-    /* A result with a seq means that the original has decided. Apply then reads nothing more for this message. */
+    /* A result with a seq means that the imported message will not be stored. Applying it then reads nothing more. */
     if (err != OK || found.result.seq != 0)
         return err;
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
@@ -154,7 +170,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
 {
     struct msg reader;
     struct command command;
-    struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
+    struct slot slot = slot_for_reading(id);
     reader_open(&reader, msg);
 
     enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
@@ -177,13 +193,15 @@ enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, co
     return err;
 }
 
+/* Whether an edit would take effect, except that the sender of its message is blocked. Returns false if the message
+ * could not be read without waiting for the disk. */
 static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command *edit)
 {
     struct msg reader;
     struct bytes sender;
     reader_open(&reader, msg);
-    enum err err =
-        edit_check(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, edit, &sender, NULL);
+    struct slot stand_in = slot_for_reading(slot);
+    enum err err = edit_check(&reader, &stand_in, edit, &sender, NULL);
     bool ret = err == OK && !store_would_have_waited() && blocks_has(msg->blocks, slot, sender);
     reader_close(&reader);
     return ret;

@@ -23,6 +23,18 @@
  *
  * A hole adds seqs to the deleted ranges, and never removes a message. It needs no delete record, because no replica,
  * reader or backup has had its messages. The imported message of a blocked user also becomes a hole.
+ *
+ * Terms:
+ * - A *seq* is the number of a message in its channel.
+ * - An *import position* is a timestamp, and a count among messages with that timestamp. A count of 0 means none.
+ * - A *deleted range* is a row that says that the seqs from A to B are deleted.
+ * - The *seq base* is the seq after which a new channel begins. A restore raises it, so that no seq is used twice.
+ * - A *skipped* seq was left out, for example by a restore, and never had a message.
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *forgotten* channel was removed together with its name (forget.c).
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *blocked* user is one whose new messages are refused.
  */
 #include "msg/apply/state.h"
 
@@ -70,9 +82,10 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
     else if (original->seq == 0 && is_forgotten)
+        /* A forgotten channel has lost its import position, so the message could be a deleted one. */
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
     else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
-        /* Set `edited`, so that purge_unstored (append.c) schedules a purge of the payload. */
+        /* Set `edited`, so that request_purge_of_unstored (append.c) has the payload removed from the Raft log. */
         *ret = (struct msg_append_result){.duplicate = true, .edited = true};
     return ret->err != OK || ret->duplicate;
 }
@@ -85,6 +98,7 @@ bool original_is_skipped(const struct slot *slot, const struct head *head, uint6
     if (original->import_position.count == 0)
         return false;
 
+    /* Only the name of a forgotten channel gives a new channel another seq base than that of the slot. */
     bool is_forgotten = head->last_seq == 0 && seq_base != slot->state.seq_base;
     return is_forgotten || !import_position_is_after(original->import_position, head->row.import_position);
 }
@@ -101,8 +115,8 @@ static enum err read_deleted_range(struct msg *msg, const struct head *head, uin
     return OK;
 }
 
-/* Sets ret->tail to the deleted range that a hole would extend. Also sets ret->result if the hole is refused or a
- * duplicate. */
+/* Sets ret->tail to the deleted range that a hole would extend. Also sets ret->result if the hole is refused, because
+ * one of its seqs has a message, or if it is a duplicate, because all its seqs are deleted already. */
 static enum err look_up_hole(struct msg *msg, const struct head *head, const struct command_original *hole,
                              struct original_found *ret, struct why *why)
 {
@@ -126,10 +140,13 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
 
 /* Compares an imported message with what the channel has at its original seq, and sets the result (see the top of
  * this file). */
-static enum err compare(struct msg *msg, const struct head *head, const struct message_body *message,
-                        const struct command_original *original, struct msg_append_result *ret, struct why *why)
+static enum err compare_with_stored(struct msg *msg, const struct head *head, const struct message_body *message,
+                                    const struct command_original *original, struct msg_append_result *ret,
+                                    struct why *why)
 {
     struct row_message row;
+
+    /* Find the message, or the deleted range that has its seq. The head knows the range that begins at seq 1. */
     struct row_deleted deleted_range = {.end = head->row.first_deleted_end};
     enum err err = ERR_NOT_FOUND;
     if (original->seq > deleted_range.end) { /* try the message first: searching for a deleted range costs much more */
@@ -153,7 +170,9 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
                        original->seq, head->slot);
 
-    /* The seq has a message. If that is a later version, the payloads cannot be compared. */
+    /* The seq has a message. It is the same message if its time and its other fields match, and its payload too. The
+     * payloads cannot be compared if the stored message is a later version, or if the leader has withheld the new
+     * one. */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -174,20 +193,21 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
     return OK;
 }
 
-/* For an imported message with neither a seq nor an import position. If its timestamp is before that of the channel's
- * last message, and the message may be one that was deleted or edited, sets *ret to the refusal, with `deleted`. That
- * is possible if the timestamp is at most the one in the channel row, which each delete and edit writes. If the channel
- * has skipped seqs, it is possible for any timestamp. */
-static void look_up_time(const struct head *head, const struct command_original *original,
-                         struct msg_append_result *ret)
+/* Refuses an imported message that has neither a seq nor an import position, if it is older than the channel's last
+ * message, and may be a message that was deleted or edited. The refusal in *ret has `deleted` set, so that the payload
+ * is removed from the Raft log. */
+static void refuse_early_time(const struct head *head, const struct command_original *original,
+                              struct msg_append_result *ret)
 {
     const struct row_channel *row = &head->row;
+    /* The message cannot be a deleted or edited one if the channel has none. Nor if it is later than the timestamp in
+     * the channel row, which each delete and edit writes. But with skipped seqs, any timestamp is possible. */
     if (row->deleted_count == 0 && row->edited_count == 0)
         return;
     if (original->timestamp_ms > row->last_timestamp_ms && row->skipped.len == 0)
         return;
 
-    if (original_check_time(original, head->last_timestamp_ms, UINT64_MAX, ret) != OK)
+    if (original_check_time(original, head->last_timestamp_ms, /* now_ms */ UINT64_MAX, ret) != OK)
         ret->deleted = true;
 }
 
@@ -201,7 +221,7 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
 
     if (seq == 0) {
         if (original->import_position.count == 0)
-            look_up_time(head, original, &ret->result);
+            refuse_early_time(head, original, &ret->result);
         return OK;
     }
 
@@ -214,23 +234,24 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
         return OK;
     }
 
+    /* A message with a seq after the last one is new, and needs no read. */
     if (!is_hole && seq > head->last_seq)
         return OK;
 
     /* The reads below do not see the open batch. A hole reads only deleted ranges, so new messages there do not
      * matter to it. */
-    bool is_in_batch = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed(msg, head);
+    bool is_in_batch = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed_in_batch(msg, head);
     enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
     if (err != OK)
         return err;
 
     if (is_hole)
         return look_up_hole(msg, head, original, ret, why);
-    return compare(msg, head, message, original, &ret->result, why);
+    return compare_with_stored(msg, head, message, original, &ret->result, why);
 }
 
-bool original_is_settled(const struct command_original *original, const struct original_found *found,
-                         struct msg_append_result *refusal, struct msg_append_result *ret)
+bool original_seq_refuses(const struct command_original *original, const struct original_found *found,
+                          struct msg_append_result *refusal, struct msg_append_result *ret)
 {
     if (original->seq == 0)
         return false;
@@ -238,7 +259,8 @@ bool original_is_settled(const struct command_original *original, const struct o
     if (found->result.err != OK && refusal->err == OK)
         *refusal = found->result;
 
-    /* result.seq is not 0 if original_look_up has decided. A message with a new seq shares the part's first refusal. */
+    /* result.seq is not 0 if original_look_up has found a duplicate or a conflict. Otherwise the seq is new, and the
+     * message shares the first refusal among the command's messages for this channel, if there was one. */
     *ret = found->result.seq != 0 ? found->result : *refusal;
     return ret->seq != 0;
 }

@@ -6,6 +6,15 @@
  * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So
  * the values never go back, and whoever reads them need not ask any other node. Each rise of the last two values also
  * leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *purge* removes deleted bytes from a node's files.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - A *proof* is such a row. Its *scope* says whether it covers only the erasures, or all deletes.
+ * - A *slot value* is a small row that belongs to the whole slot.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - The *floor* is the log index up to which the records of old deletes are removed.
  */
 #include "msg/apply/proof.h"
 
@@ -29,7 +38,7 @@ static void put_row(struct msg *msg, struct slot *slot, const struct entry *entr
                                   .log_index = entry->index,
                                   .time_ms = entry->command->time_ms,
                                   .replicas = entry->command->proof.replicas};
-    slot_add(slot, row_proof_hash(slot->id, &row));
+    slot_digest_add(slot, row_proof_hash(slot->id, &row));
     store_put_proof(msg->batch, slot->id, &row);
 }
 
@@ -37,7 +46,9 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 {
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
-    if (command->applied < entry->index) { /* no leader can know more */
+
+    /* Ignore a command that claims too much: when it was proposed, no node can have applied its own entry. */
+    if (command->applied < entry->index) {
         if (command->erased > proven->erased)
             put_row(msg, slot, entry, PURGE_ERASURES, command->erased);
         if (command->purged > proven->purged)
@@ -54,6 +65,7 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         entry->result->proven = *proven;
 }
 
+/* The visitor of proofs_find: copies the first proof to *ret, and stops. */
 static bool take_first(void *ret, const struct row_proof *row)
 {
     *(struct row_proof *)ret = *row;
@@ -65,18 +77,21 @@ enum err proofs_find(struct store *store, const struct store_snapshot *snapshot,
 {
     *ret = (struct row_proof){0};
     enum err err = store_visit_proofs(store, snapshot, slot, scope, log_index, take_first, ret);
+    /* No entry has the log index 0, so that value means that the visitor was not called. */
     return err == OK && ret->log_index == 0 ? ERR_NOT_FOUND : err;
 }
 
+/* The state of proofs_remove_old. */
 struct proof_removal {
     struct store_batch *batch;
     uint32_t slot;
     uint64_t floor;
     struct row_proof previous; /* log_index 0: none */
-    struct hash128 gone;
+    struct hash128 gone;       /* the sum of the hashes of the removed proofs */
 };
 
-/* Visits the proofs up to the floor in order, and removes the one before each. So the last of them stays. */
+/* The visitor of proofs_remove_old. It gets the proofs up to the floor in order, and removes the one before each. So
+ * the last of them stays. */
 static bool remove_previous(void *arg, const struct row_proof *row)
 {
     struct proof_removal *removal = arg;
@@ -98,7 +113,7 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
     enum err err = OK;
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
         removal.previous = (struct row_proof){0};
-        err = store_visit_proofs(store, NULL, slot, scope, 0, remove_previous, &removal);
+        err = store_visit_proofs(store, NULL, slot, scope, /* from the first */ 0, remove_previous, &removal);
     }
 
     *ret_gone = removal.gone;

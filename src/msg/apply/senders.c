@@ -15,6 +15,23 @@
  * older deletes of the channel are dropped and purged. A new message of the user clears the mark.
  *
  * The leader vouches only for the messages up to the seq in the command. All other conditions are tested here.
+ *
+ * Terms:
+ * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
+ * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
+ * - A *certificate* is the signed statement that all nodes have purged the messages of a job.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *floor* is the log index up to which old records may have been removed from the delete log.
+ * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
+ *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *delta* copies the changed rows of a slot to a replica that is far behind.
+ * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
  */
 #include "msg/apply/senders.h"
 
@@ -45,12 +62,13 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* An unfinished FORGET has taken the name from some records, so the search below would miss them. */
+    /* An unfinished FORGET (forget.c) has removed the channel's name from its delete records up to record_index. If
+     * some of these may still be in the delete log, the search below would miss them. So no row may be removed. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
 
-    /* The mark must be older than all records that the channel still has. */
+    /* An idle mark must be older than all delete records that the channel still has. */
     struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
                                                     floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
     uint64_t removable = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
@@ -68,7 +86,8 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-/* Adds the rows of the command's users to the plan, and to by_name. */
+/* Reads the user rows of the command's users into plan->senders, and indexes them in by_name. Leaves out a repeated
+ * name, and a name that the channel's id contains, because that row must stay. */
 static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_drop_senders *command,
                           struct drop_plan *plan, struct map *by_name)
 {
@@ -90,16 +109,17 @@ static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_d
     return OK;
 }
 
-/* Finds the senders of the messages after through_seq. If these are too many to read, anyone may be among them. */
-static enum err read_tail(struct msg *msg, const struct head *head, uint64_t through_seq, struct drop_plan *plan,
-                          const struct map *by_name)
+/* Sets may_have_message for each sender of the plan who has written after through_seq, the last seq that the leader has
+ * read. If these messages are too many to read, sets it for all senders. */
+static enum err find_recent_senders(struct msg *msg, const struct head *head, uint64_t through_seq,
+                                    struct drop_plan *plan, const struct map *by_name)
 {
     bool is_too_long = head->last_seq - through_seq > SENDERS_TAIL_MAX;
     enum err err = OK;
 
     if (!is_too_long && through_seq < head->last_seq) {
         struct store_iter *iter = store_iter_messages(msg->store, msg->snapshot, head->slot, head->channel,
-                                                      through_seq + 1, head->last_seq, false);
+                                                      through_seq + 1, head->last_seq, /* descending */ false);
         for (uint64_t bytes = 0; !is_too_long && store_iter_next(iter);) {
             const struct message_body *message = &store_iter_message(iter)->body;
             struct sender_row *sender = map_find(by_name, message->from_uid);
@@ -117,7 +137,8 @@ static enum err read_tail(struct msg *msg, const struct head *head, uint64_t thr
     return err;
 }
 
-/* Makes all reads of a command. The open batch must be empty. */
+/* Makes all reads of a command. The open batch must be empty. The plan stays empty if the channel does not exist, or
+ * has not reached the seq up to which the leader claims to have read it. */
 static enum err read_plan(struct msg *msg, struct slot *slot, const struct command_drop_senders *command,
                           struct drop_plan *ret, struct why *why)
 {
@@ -130,7 +151,7 @@ static enum err read_plan(struct msg *msg, struct slot *slot, const struct comma
     struct map *by_name = map_new();
     err = read_rows(msg, slot->id, command, ret, by_name);
     if (err == OK)
-        err = read_tail(msg, head, command->through_seq, ret, by_name);
+        err = find_recent_senders(msg, head, command->through_seq, ret, by_name);
     if (err == OK)
         err = senders_find_removable(head_rows(msg, head), &slot->state, &ret->removable);
     map_free(by_name, NULL);
@@ -147,26 +168,27 @@ enum err drop_senders_check(struct msg *reader, struct slot *slot, const struct 
 
 /* ---- writing ---------------------------------------------------------------------------------- */
 
-static void mark_row(struct msg *msg, struct slot *slot, const struct entry *entry, const struct sender_row *sender)
+static void mark_row_idle(struct msg *msg, struct slot *slot, const struct entry *entry,
+                          const struct sender_row *sender)
 {
     const struct channel channel = entry->command->drop_senders.channel;
     struct row_user_channel row = sender->row;
     row.is_idle = true;
     row.idle_index = entry->index;
 
-    slot_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
-    slot_add(slot, row_user_channel_hash(slot->id, channel, sender->name, &row));
+    slot_digest_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
+    slot_digest_add(slot, row_user_channel_hash(slot->id, channel, sender->name, &row));
     store_put_user_channel(msg->batch, slot->id, sender->name, channel, &row);
 
     /* The user's next message must read the row, to clear the mark. */
-    users_forget_pair(msg, slot->id, channel, sender->name);
+    users_uncache_pair(msg, slot->id, channel, sender->name);
 }
 
 static void remove_row(struct msg *msg, struct slot *slot, struct channel channel, const struct sender_row *sender)
 {
-    slot_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
+    slot_digest_sub(slot, row_user_channel_hash(slot->id, channel, sender->name, &sender->row));
     store_remove_user_channel(msg->batch, slot->id, sender->name, channel);
-    users_forget_pair(msg, slot->id, channel, sender->name);
+    users_uncache_pair(msg, slot->id, channel, sender->name);
 }
 
 enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -188,7 +210,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
 
         /* The first command that names a row marks it. A later one removes it, once the mark is old enough. */
         if (!sender->row.is_idle) {
-            mark_row(msg, slot, entry, sender);
+            mark_row_idle(msg, slot, entry, sender);
         } else if (sender->row.idle_index <= plan.removable) {
             remove_row(msg, slot, command->channel, sender);
             has_removed = true;

@@ -2,6 +2,20 @@
 /*
  * Applies three small commands. RAISE_FLOOR removes old delete records and ended jobs. SET_RETENTION stores the limits
  * of a channel in its row. MEMBERS stores the member table in slot 0, if the command expects the current revision.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - The *floor* is the log index up to which old records may have been removed from the delete log.
+ * - A *requested* delete is one that a client asked for, not an expiry or an edit. Its record can be kept longer:
+ *   floor.requested is the floor of such records, and floor.kept_count counts those that are left below floor.index.
+ * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
+ * - A *proof* is a row that says when all nodes had removed deleted messages from their files (proof.c).
+ * - The *retention limits* of a channel bound the age, number and size of its messages.
+ * - The *member table* lists the nodes of the cluster. Its *revision* counts its changes.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
  */
 #include <string.h>
 
@@ -9,6 +23,7 @@
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
 
+/* Writes or reads a floor, depending on the codec. */
 static void floor_fields(struct codec *codec, struct floor *floor)
 {
     CODEC_NUMBERS(codec, &floor->index, &floor->requested, &floor->kept_count);
@@ -41,11 +56,11 @@ static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 
     struct buf buf = BUF_INIT;
     floor_encode(slot->state.floor, &buf);
-    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
+    slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
 
     buf_clear(&buf);
     floor_encode(floor, &buf);
-    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
+    slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_FLOOR, buf_bytes(&buf));
     buf_done(&buf);
 
@@ -55,25 +70,29 @@ static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index)
 {
     uint64_t floor = MIN(command->floor, index); /* later records do not exist yet */
+    /* The command can keep the records of requested deletes from a log index on. Neither floor ever goes back. */
     uint64_t requested = command->keeps_from == 0 ? floor : MIN(floor, command->keeps_from - 1);
     return (struct floor){MAX(old.index, floor), MAX(old.requested, requested), old.kept_count};
 }
 
 bool floor_removes(struct floor floor, const struct row_delete_record *record)
 {
-    /* An edit with `erase` counts as requested: its purge and its certificate need the record. */
+    /* An edit with `erase` counts as requested. Its record is needed to remove the old payload from all files, and to
+     * certify that. */
     bool is_requested = delete_is_requested(&record->origin) || record->origin.erases;
     return record->log_index <= (is_requested ? floor.requested : floor.index);
 }
 
 uint64_t floor_skip_removed(struct floor floor, uint64_t index)
 {
+    /* If no record is kept below floor.index, all up to there are gone. Otherwise only those up to floor.requested
+     * are. */
     return MAX(index, floor.kept_count == 0 ? floor.index : floor.requested);
 }
 
 struct range floor_part(struct floor old, struct floor raised, int part)
 {
-    if (part == 0)
+    if (part == FLOOR_PART_KEPT)
         return (struct range){old.requested + 1, MIN(raised.requested, old.index)};
     return (struct range){old.index + 1, raised.index};
 }
@@ -88,8 +107,8 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
 
 /* Raises the slot's floor to `floor`, and removes the delete records, proofs and ended jobs that it passes. Adds the
  * number of removed records to *ret_removed. */
-static enum err remove_records(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
-                               uint64_t *ret_removed, struct why *why)
+static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
+                            uint64_t *ret_removed, struct why *why)
 {
     struct expired_jobs expired;
     struct job_rows running;
@@ -99,9 +118,9 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
     if (err != OK)
         return err;
 
-    /* Remove the records. A running job first takes its own into its counts, because they can then not be counted
-     * from the delete log. */
-    struct hash128 gone = {0};
+    /* Remove the records. Those of a running job are added to the counts in the job's row, because they can afterwards
+     * not be counted from the delete log. */
+    struct hash128 removed_hash = {0};
     struct map *counted = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(slot->state.floor, floor, part);
@@ -113,26 +132,26 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
                 continue;
             }
 
-            assert_in_tests(part != 0 || floor.kept_count > 0);
-            gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
+            assert_in_tests(part != FLOOR_PART_KEPT || floor.kept_count > 0);
+            removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, counted);
-            if (part == 0) /* an earlier floor has kept this record */
+            if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
                 floor.kept_count--;
             ++*ret_removed;
         }
         err = store_iter_done(iter);
     }
 
-    /* The proofs are the last read. The jobs change the slot's digest at once, so they come when nothing can fail
-     * any more. */
-    struct hash128 proofs = {0};
+    /* Removing the proofs is the last step that can fail. The jobs come after it, because writing them changes the
+     * slot's digest at once, and entry_discard would not take that back. */
+    struct hash128 proofs_hash = {0};
     if (err == OK)
-        err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs, NULL);
+        err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, NULL);
     if (err == OK) {
-        gone = hash128_add(gone, proofs);
-        gone = hash128_add(gone, jobs_remove(msg->batch, slot->id, &expired.removed));
+        removed_hash = hash128_add(removed_hash, proofs_hash);
+        removed_hash = hash128_add(removed_hash, jobs_remove(msg->batch, slot->id, &expired.removed));
         jobs_renew(msg, slot, &expired.renewed, entry);
         jobs_put_counts(msg, slot, &running, counted, entry);
     }
@@ -143,7 +162,7 @@ static enum err remove_records(struct msg *msg, struct slot *slot, struct floor 
         return why_set(why, err, "cannot read the delete log of slot %u", slot->id);
     }
 
-    slot_sub(slot, gone);
+    slot_digest_sub(slot, removed_hash);
     put_floor(msg, slot, floor);
     assert_in_tests(*ret_removed + floor.kept_count <= slot->state.delete_records);
     slot->state.delete_records -= *ret_removed;
@@ -157,7 +176,7 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
     uint64_t removed = 0;
     enum err err = OK;
     if (floor.index > old.index || floor.requested > old.requested)
-        err = remove_records(msg, slot, floor, entry, &removed, why);
+        err = raise_floor(msg, slot, floor, entry, &removed, why);
 
     if (err == OK && entry->result != NULL) {
         entry->result->floor = floor.index;
@@ -181,6 +200,7 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
 
+    /* The head keeps the encoded limits, and its row points to them. */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, set->max_age_ms);
     buf_put_le64(&buf, set->max_messages);
@@ -210,14 +230,15 @@ enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *e
 {
     (void)why;
     const struct command_members *command = &entry->command->members;
-    bool fits = slot->id == 0 && command->expected_revision == slot->state.members_revision;
-    if (fits) {
+    bool is_accepted = slot->id == 0 && command->expected_revision == slot->state.members_revision;
+    if (is_accepted) {
+        /* The stored value is the new revision, followed by the table. */
         struct buf buf = BUF_INIT;
         buf_put_le64(&buf, slot->state.members_revision + 1);
         buf_append_bytes(&buf, command->table);
         struct hash128 hash = slot_value_hash(slot->id, STORE_SLOT_MEMBERS, buf_bytes(&buf));
-        slot_sub(slot, slot->state.members_hash);
-        slot_add(slot, hash);
+        slot_digest_sub(slot, slot->state.members_hash);
+        slot_digest_add(slot, hash);
         store_put_slot_value(msg->batch, slot->id, STORE_SLOT_MEMBERS, buf_bytes(&buf));
         buf_done(&buf);
         slot->state.members_hash = hash;
@@ -225,7 +246,7 @@ enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *e
     }
 
     if (entry->result != NULL) {
-        entry->result->members_err = fits ? OK : ERR_CONFLICT;
+        entry->result->members_err = is_accepted ? OK : ERR_CONFLICT;
         entry->result->members_revision = slot->state.members_revision;
     }
     return OK;

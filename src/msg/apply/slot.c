@@ -19,7 +19,15 @@
  *                without reading its rows. Absent: zeros.
  *
  * The digest of the slot includes all values except STATE, and each is written by the command that changes it. STATE is
- * derived from the rows and written once per batch; msg_recompute compares it with the rows. */
+ * derived from the rows and written once per batch; msg_recompute compares it with the rows.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. le64 is a little-endian number of 8 bytes.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - A *generation* is the dedup rows of one period of time, which expire together.
+ * - A *purge* removes deleted bytes from a node's files. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -29,12 +37,12 @@
 #include "base/codec.h"
 #include "store/raw.h"
 
-void slot_add(struct slot *slot, struct hash128 hash)
+void slot_digest_add(struct slot *slot, struct hash128 hash)
 {
     slot->applied.digest = hash128_add(slot->applied.digest, hash);
 }
 
-void slot_sub(struct slot *slot, struct hash128 hash)
+void slot_digest_sub(struct slot *slot, struct hash128 hash)
 {
     slot->applied.digest = hash128_sub(slot->applied.digest, hash);
 }
@@ -85,7 +93,7 @@ static void counts_fields(struct codec *codec, struct slot_state *state)
 typedef void state_fields(struct codec *codec, struct slot_state *state);
 
 /* Returns in arena what `fields` writes for the state. */
-static struct bytes encode(state_fields *fields, const struct slot_state *state, struct arena *arena)
+static struct bytes encode_state(state_fields *fields, const struct slot_state *state, struct arena *arena)
 {
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
@@ -99,14 +107,14 @@ struct bytes slot_encode_generations(const struct slot_state *state, struct aren
 {
     assert(state->generations_count >= 1);
     assert(state->generations_count <= MSG_GENERATIONS_MAX);
-    return encode(generations_fields, state, arena);
+    return encode_state(generations_fields, state, arena);
 }
 
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena)
 {
     assert(state->generations_count >= 1);
     assert(state->generations_count <= MSG_GENERATIONS_MAX);
-    return encode(counts_fields, state, arena);
+    return encode_state(counts_fields, state, arena);
 }
 
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value)
@@ -136,24 +144,25 @@ void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key,
     struct buf buf = BUF_INIT;
     if (*at != 0) {
         buf_put_le64(&buf, *at);
-        slot_sub(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
+        slot_digest_sub(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
         buf_clear(&buf);
     }
 
     buf_put_le64(&buf, index);
-    slot_add(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
+    slot_digest_add(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
     store_put_slot_value(msg->batch, slot->id, key, buf_bytes(&buf));
     buf_done(&buf);
 
     *at = index;
 }
 
+/* Describes in `why` that the value `name` cannot be decoded. Returns ERR_CORRUPT. */
 static enum err bad_value(uint32_t slot, const char *name, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "slot %u has a damaged '%s' value", slot, name);
 }
 
-/* Reads a value of a slot. *ret is empty if the value is absent. */
+/* Reads a value of a slot. *ret points into the buffer `value`, and is empty if the value is absent. */
 static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                            enum store_slot_key key, struct store_value *value, struct bytes *ret, struct why *why)
 {
@@ -165,10 +174,11 @@ static enum err read_value(struct store *store, const struct store_snapshot *sna
     return err == OK ? OK : why_set(why, err, "cannot read value %d of slot %u", (int)key, slot);
 }
 
-/* Reads a le64 value of a slot. *ret is 0 if the value is absent. */
-static enum err read_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                           enum store_slot_key key, const char *name, struct store_value *value, uint64_t *ret,
-                           struct why *why)
+/* Reads a le64 value of a slot. *ret is 0 if the value is absent. `name` is for the error message, and `value` is a
+ * buffer for the read. */
+static enum err read_number(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                            enum store_slot_key key, const char *name, struct store_value *value, uint64_t *ret,
+                            struct why *why)
 {
     struct bytes bytes;
     enum err err = read_value(store, snapshot, slot, key, value, &bytes, why);
@@ -200,14 +210,14 @@ enum err slot_read_proven(struct store *store, const struct store_snapshot *snap
     struct store_value value;
     store_value_init(&value);
 
-    enum err err = read_index(store, snapshot, slot, STORE_SLOT_APPLIED_EVERYWHERE, "applied everywhere", &value,
-                              &ret->applied, why);
+    enum err err = read_number(store, snapshot, slot, STORE_SLOT_APPLIED_EVERYWHERE, "applied everywhere", &value,
+                               &ret->applied, why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_ERASED_EVERYWHERE, "erased everywhere", &value, &ret->erased,
-                         why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_ERASED_EVERYWHERE, "erased everywhere", &value,
+                          &ret->erased, why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_PURGED_EVERYWHERE, "purged everywhere", &value, &ret->purged,
-                         why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_PURGED_EVERYWHERE, "purged everywhere", &value,
+                          &ret->purged, why);
     store_value_done(&value);
     return err;
 }
@@ -229,53 +239,54 @@ enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_
 enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                          struct slot_state *ret, struct why *why)
 {
-    struct slot_state row = {0};
+    struct slot_state state = {0};
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
 
-    enum err err = slot_read_floor(store, snapshot, slot, &row.floor, why);
+    enum err err = slot_read_floor(store, snapshot, slot, &state.floor, why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &row.erase, why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &state.erase, why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_SEQ_BASE, "seq base", &value, &row.seq_base, why);
-    if (err == OK && row.seq_base > SEQ_BASE_MAX)
+        err = read_number(store, snapshot, slot, STORE_SLOT_SEQ_BASE, "seq base", &value, &state.seq_base, why);
+    if (err == OK && state.seq_base > SEQ_BASE_MAX)
         err = bad_value(slot, "seq base", why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &row.forgotten, why);
-    if (err == OK && row.forgotten != 0)
-        err = read_index(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &row.name_key, why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &state.forgotten, why);
+    if (err == OK && state.forgotten != 0)
+        err = read_number(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &state.name_key, why);
     if (err == OK)
-        err = read_index(store, snapshot, slot, STORE_SLOT_SENDERS_DROPPED, "senders dropped", &value,
-                         &row.senders_dropped, why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_SENDERS_DROPPED, "senders dropped", &value,
+                          &state.senders_dropped, why);
     if (err == OK)
-        err = slot_read_proven(store, snapshot, slot, &row.proven, why);
+        err = slot_read_proven(store, snapshot, slot, &state.proven, why);
 
     /* Read GENERATIONS before STATE, which has one count for each generation. */
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_GENERATIONS, &value, &bytes, why);
     if (err == OK)
-        err = slot_decode_generations(slot, bytes, &row, why);
+        err = slot_decode_generations(slot, bytes, &state, why);
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_STATE, &value, &bytes, why);
     if (err == OK && bytes.len != 0) {
         struct codec codec = codec_reader(bytes, NULL);
-        counts_fields(&codec, &row);
+        counts_fields(&codec, &state);
         err = codec_is_done(&codec) ? OK : bad_value(slot, "state", why);
     }
 
+    /* Of MEMBERS, keep only the revision and the hash, which the next MEMBERS command needs. */
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_MEMBERS, &value, &bytes, why);
     if (err == OK && bytes.len != 0) {
         struct reader reader = reader_of(bytes);
-        row.members_revision = reader_le64(&reader);
-        row.members_hash = slot_value_hash(slot, STORE_SLOT_MEMBERS, bytes);
-        err = row.members_revision != 0 ? OK : bad_value(slot, "members", why);
+        state.members_revision = reader_le64(&reader);
+        state.members_hash = slot_value_hash(slot, STORE_SLOT_MEMBERS, bytes);
+        err = state.members_revision != 0 ? OK : bad_value(slot, "members", why);
     }
 
     store_value_done(&value);
     if (err == OK)
-        *ret = row;
+        *ret = state;
     return err;
 }
 
@@ -317,10 +328,10 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
 void slot_forget(struct msg *msg, uint32_t id)
 {
     assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
-    heads_forget(msg, id);
-    recent_begin(msg->recent, id, 0);
-    users_forget(msg);
-    absent_forget(msg);
+    heads_uncache_slot(msg, id);
+    recent_begin(msg->recent, id, /* applied_index */ 0);
+    users_clear_caches(msg);
+    absent_clear(msg);
     slot_free(msg, msg->slots[id]);
     msg->slots[id] = NULL;
 }

@@ -3,7 +3,18 @@
  * share. The state consists of the open batch (changes that are applied but not yet written to the store), the loaded
  * slots, and the cache of channel heads (struct head). A function named *_check runs on a `reader`: a temporary struct
  * msg that only reads a snapshot (needed.c).
- * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy). */
+ * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy).
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - A *slot value* is a small row that belongs to the whole slot.
+ * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
+ * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
+ * - The *delete log* has a record for each delete and edit. Its *floor* says up to where they were removed.
+ * - A *forgotten* channel was removed together with its name (forget.c).
+ * - An *original* is the seq and time that an imported message brings from its source. */
 #ifndef MSG_APPLY_STATE_H
 #define MSG_APPLY_STATE_H
 
@@ -165,9 +176,9 @@ struct msg {
     uint64_t users_batch_no;         /* batch_no at the last write of a user row */
     uint64_t users_removed_batch_no; /* batch_no at the last change of user rows that known_users lacks */
     /* The channel and the user that this entry has handled last. Their user row needs no further change in this entry.
-     * settled_head NULL: there is no such pair. */
-    const struct head *settled_head;
-    struct bytes settled_user;
+     * handled_head NULL: there is no such pair. */
+    const struct head *handled_head;
+    struct bytes handled_user;
 };
 
 /* The entry that is being applied. */
@@ -183,19 +194,22 @@ struct entry {
 void entry_discard(struct msg *msg);
 
 /* slot.c */
+/* Returns the slot, and loads its state from the store if it is not in memory yet. */
 MUST_USE enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *why);
 void slot_free(struct msg *msg, struct slot *slot);  /* NULL is fine */
 void slot_touch(struct msg *msg, struct slot *slot); /* records that the open batch has an entry of the slot */
-/* These two add the hash of a row to the slot's digest, and subtract it. */
-void slot_add(struct slot *slot, struct hash128 hash);
-void slot_sub(struct slot *slot, struct hash128 hash);
+/* These two add the hash of a row to the slot's digest, and subtract it. Call them for each replicated row that is
+ * written or removed, and both for one that is replaced. */
+void slot_digest_add(struct slot *slot, struct hash128 hash);
+void slot_digest_sub(struct slot *slot, struct hash128 hash);
+/* Returns the value of STORE_SLOT_GENERATIONS. */
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena);
 /* Returns the value of STORE_SLOT_STATE. */
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena);
-/*
- * Writes `index` as the slot value `key` (such as ERASE), and updates the digest and the cached copy *at.
- */
+/* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *at is the copy
+ * of that value in slot->state: it must have the old number, and gets the new one. */
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index);
+/* Returns the hash that a slot value adds to the digest. The value must be stored, and belong in the digest. */
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 /* Reads the stored values of a slot. snapshot NULL: the newest ones. */
 MUST_USE enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -203,12 +217,21 @@ MUST_USE enum err slot_read_state(struct store *store, const struct store_snapsh
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
  * and `digest` of the generations. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
+/* These two read only a part of what slot_read_state reads. */
 MUST_USE enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct floor *ret, struct why *why);
 MUST_USE enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct msg_proven *ret, struct why *why);
-/* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. */
+/* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. This
+ * has nothing to do with the command FORGET. */
 void slot_forget(struct msg *msg, uint32_t id);
+
+/* Returns a temporary slot for code that only makes the reads of a command. Its applied index is the highest possible,
+ * because head_get takes a message above the applied index for damage. */
+static inline struct slot slot_for_reading(uint32_t id)
+{
+    return (struct slot){.id = id, .applied = {.index = UINT64_MAX}};
+}
 
 /* head.c */
 void heads_init(struct msg *msg);
@@ -230,17 +253,19 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
                struct row_channel *ret_row, struct found_message *ret_last);
 /* Records that the open batch changes rows of the channel. */
 void head_touch(struct msg *msg, struct head *head);
-bool head_is_changed(const struct msg *msg, const struct head *head);
-/* Writes the channel row with the current values of head, and updates the digest. */
+/* Whether the open batch changes rows of the channel, so that a read from the store could be out of date. */
+bool head_is_changed_in_batch(const struct msg *msg, const struct head *head);
+/* Writes the channel row with the current values of head, and updates the digest. Creates the channel if it does not
+ * exist. `index` becomes the log index of the row. */
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index);
 /* Evicts heads until the cache is within its limit. May write the open batch. Call it only between entries. */
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
 /* Orders all changes of heads so far before each later head_copy. Call it before the open batch is written, so that
  * this order does not depend on the synchronization inside RocksDB. */
 void heads_publish(struct msg *msg);
-void head_forget(struct msg *msg, struct head *head);
-void heads_forget(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
-uint64_t head_first_seq(const struct head *head);  /* the first seq that is not deleted; 0: none */
+void head_uncache(struct msg *msg, struct head *head);   /* removes the head from the cache, and frees it */
+void heads_uncache_slot(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
+uint64_t head_first_seq(const struct head *head);        /* the first seq that is not deleted; 0: none */
 /*
  * Returns the channel's rows for the searches in inner.h. The open batch must not change the channel's deleted ranges.
  */
@@ -251,7 +276,7 @@ struct channel_rows head_rows(const struct msg *msg, const struct head *head);
 bool absent_has(const struct msg *msg, struct hash128 id);
 void absent_add(struct msg *msg, struct hash128 id); /* does nothing outside msg_look_ahead */
 void absent_remove(struct msg *msg, struct hash128 id);
-void absent_forget(struct msg *msg);
+void absent_clear(struct msg *msg);
 
 /* dedup.c */
 struct dedup_hit {
@@ -269,9 +294,11 @@ MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *he
                              struct dedup_hit *ret, struct why *why);
 /* Searches only the open batch. dedup_find must have set hit->id. */
 void dedup_find_fresh(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit);
+/* Adds to the open batch the dedup row of a message that was just stored with this payload. */
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row);
-void dedup_forget_fresh(struct msg *msg);
+void dedup_clear_fresh(struct msg *msg); /* empties msg->fresh; call it when the open batch is written */
+/* Applies DEDUP_GENERATION: drops the generations that have expired, and starts a new one. */
 MUST_USE enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry,
                                          struct why *why);
 
@@ -287,7 +314,8 @@ struct original_found {
     struct msg_append_result result; /* the result of a message that will not be stored; otherwise zero */
     struct row_deleted tail;         /* for a hole: the deleted range that ends at the channel's last seq, if any */
 };
-const struct command_original *original_of(const struct command_part *part, uint32_t message); /* never NULL */
+/* Returns the original of a message. Never returns NULL: for an ordinary message, all its fields are zero. */
+const struct command_original *original_of(const struct command_part *part, uint32_t message);
 /*
  * Checks the original seq or time of a message against the stored channel. seq_base: from append_look_up_channel. May
  * write the open batch.
@@ -299,8 +327,8 @@ MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uin
  * already used, or an earlier message of the same command_part was refused for its seq. (The channel then has different
  * contents from the source, and the two must not be mixed.) *refusal remembers the first refusal in that command_part,
  * and must be zero at first. */
-bool original_is_settled(const struct command_original *original, const struct original_found *found,
-                         struct msg_append_result *refusal, struct msg_append_result *ret);
+bool original_seq_refuses(const struct command_original *original, const struct original_found *found,
+                          struct msg_append_result *refusal, struct msg_append_result *ret);
 /* Returns true and sets *ret, which must be zero, if the message must not be stored because of its import position
  * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel had the same name. */
 bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
@@ -384,6 +412,7 @@ MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
+/* settings.c */
 MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes the value of STORE_SLOT_FLOOR. An empty value gives the floor of a new slot. Returns false if the value is
  * malformed. */
@@ -391,13 +420,15 @@ MUST_USE bool floor_decode(struct bytes value, struct floor *ret);
 void floor_encode(struct floor floor, struct buf *out); /* appends nothing for the floor of a new slot */
 /* Returns the floor after a RAISE_FLOOR command whose entry has the log index `index`. kept_count is not updated. */
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index);
+/* Whether `record` must leave the delete log when the floor has risen to `floor`. */
 bool floor_removes(struct floor floor, const struct row_delete_record *record);
 /* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`
  * if the floor shows that the records in between are gone. A scan would step over a tombstone for each of them. */
 uint64_t floor_skip_removed(struct floor floor, uint64_t index);
 /* Raising the floor removes delete records from two ranges of log indexes. floor_part returns one of them, which can be
- * empty. Part 0 is up to old.index, where only records of requested deletes are left. Part 1 is above old.index. */
-enum { FLOOR_PARTS = 2 };
+ * empty. FLOOR_PART_KEPT (0) is up to old.index, where only records of requested deletes are left. The other part is
+ * above old.index. */
+enum { FLOOR_PART_KEPT = 0, FLOOR_PARTS = 2 };
 struct range floor_part(struct floor old, struct floor raised, int part);
 /* Reads the jobs that raising the floor concerns: those that expire, and the running ones, whose counts it may
  * change. They are in msg->arena. */
@@ -405,9 +436,11 @@ struct job_rows;
 struct expired_jobs;
 MUST_USE enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
                                   struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why);
+/* Applies RAISE_FLOOR. */
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);
+/* Applies SET_RETENTION. */
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
 /* holds.c */

@@ -10,6 +10,16 @@
  * one of its users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows
  * of the channels in which the user has written nothing since BEGIN. Every slot runs the same jobs, so the slots share
  * one copy of a job's users.
+ *
+ * Terms:
+ * - An *idle* row is marked for removal, because the user has no message left in the channel.
+ * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - A *delta* copies the changed rows of a slot to a replica that is far behind.
  */
 #include "msg/apply/users.h"
 
@@ -23,9 +33,11 @@ enum {
     /* hashes per set of user_filter. With 1, collisions would evict a third of the pairs of a full cache */
     SET_WAYS = 8,
     JOB_USER_HASHES = 1 << 16, /* the length of msg->job_user_counts */
-    KEY_BYTES = 4 + 1 + 1 + CHANNEL_ID_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES
+    /* the slot, the channel's type, the length of its id, the id, and the user; see pair_hash */
+    PAIR_KEY_MAX_BYTES = 4 + 1 + 1 + CHANNEL_ID_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES
 };
 
+/* A cache of hashes, divided into sets of SET_WAYS cells. A hash can only be in one set. */
 struct user_filter {
     uint64_t key;               /* secret, so that a client cannot make two pairs with the same hash */
     atomic_uint_fast64_t epoch; /* part of the hash seed, so raising it empties the cache */
@@ -53,6 +65,7 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
     uint64_t sets_count = MAX(bytes / sizeof(*filter->sets), (uint64_t)1);
     filter = alloc_zero(sizeof(*filter) + sets_count * sizeof(*filter->sets));
     filter->sets_count = sets_count;
+    /* The random nonce of this start of the node serves as the secret key. */
     memcpy(&filter->key, store_identity(store)->starts[0], sizeof(filter->key));
     return filter;
 }
@@ -62,7 +75,7 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
 /* Returns the hash that stands for a (channel, user) pair in all caches. It changes with the epoch of the filter. */
 static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
-    uint8_t key[KEY_BYTES];
+    uint8_t key[PAIR_KEY_MAX_BYTES];
     size_t len = 0;
     memcpy(key, &slot, sizeof(slot));
     len += sizeof(slot);
@@ -85,6 +98,7 @@ static atomic_uint_fast64_t *set_of(const struct msg *msg, struct hash128 hash)
     return msg->user_filter->sets[hash.high % msg->user_filter->sets_count];
 }
 
+/* Whether the filter knows that the pair with this hash has a user row that is not idle. */
 static bool filter_has(const struct msg *msg, struct hash128 hash)
 {
     /* 0 marks a free cell, so such a hash is never found. */
@@ -118,8 +132,9 @@ static void filter_remove(struct msg *msg, struct hash128 hash)
             atomic_store(&set[i], 0);
 }
 
-void users_forget(struct msg *msg)
+void users_clear_caches(struct msg *msg)
 {
+    /* A new epoch changes the hash of every pair, which empties the filter without visiting it. */
     if (msg->user_filter != NULL)
         atomic_fetch_add(&msg->user_filter->epoch, 1);
     map_free(msg->known_users, NULL);
@@ -130,7 +145,7 @@ void users_forget(struct msg *msg)
 
 void users_begin_entry(struct msg *msg)
 {
-    msg->settled_head = NULL;
+    msg->handled_head = NULL;
     if (msg->known_users == NULL || msg->users_batch_no == msg->batch_no)
         return; /* keep known_users while it has rows that are not in the store yet */
 
@@ -145,7 +160,7 @@ void users_begin_entry(struct msg *msg)
     arena_clear(&msg->users_arena);
 }
 
-void users_forget_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
+void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
     /* Empty known_users first, because its rows would enter the filter later. */
     users_begin_entry(msg);
@@ -165,6 +180,7 @@ static struct known_user *find_known(const struct msg *msg, struct hash128 hash)
     return msg->known_users == NULL ? NULL : map_find(msg->known_users, hash_key(&hash));
 }
 
+/* Adds a pair to known_users, as one without a row. It joins both the map and the list from msg->last_known. */
 static struct known_user *add_known(struct msg *msg, struct hash128 hash)
 {
     struct known_user *known = arena_zero(&msg->users_arena, sizeof(*known));
@@ -185,7 +201,8 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid)
     return slot->blocks != NULL && blocks_has(slot->blocks, slot->id, from_uid);
 }
 
-/* Returns the counter of the names in running jobs that have the same hash as from_uid. */
+/* Returns the counter for the hash of from_uid: how many user names of running jobs have that hash. If it is 0, no
+ * running job selects this user. */
 static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
 {
     return &msg->job_user_counts[hash64_of(from_uid, msg->ids_key) % JOB_USER_HASHES];
@@ -204,31 +221,30 @@ static uint64_t last_job_index(const struct msg *msg, const struct slot *slot, s
     return 0;
 }
 
-/*
- * Returns whether this entry has just handled the same user and channel. That is common, and saves computing the hash.
- */
-static bool is_settled(const struct msg *msg, const struct head *head, struct bytes from_uid)
+/* Returns whether the last pair that this entry has handled is the same user and channel, whose row then needs no
+ * change. That is common, and saves computing the hash. */
+static bool was_just_handled(const struct msg *msg, const struct head *head, struct bytes from_uid)
 {
-    return msg->settled_head == head && bytes_is_equal(msg->settled_user, from_uid);
+    return msg->handled_head == head && bytes_is_equal(msg->handled_user, from_uid);
 }
 
-static void set_settled(struct msg *msg, const struct head *head, struct bytes from_uid)
+static void set_just_handled(struct msg *msg, const struct head *head, struct bytes from_uid)
 {
-    msg->settled_head = head;
-    msg->settled_user = from_uid;
+    msg->handled_head = head;
+    msg->handled_user = from_uid;
 }
 
 enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                       struct why *why)
 {
-    if (from_uid.len == 0 || !head->exists || is_settled(msg, head, from_uid))
+    if (from_uid.len == 0 || !head->exists || was_just_handled(msg, head, from_uid))
         return OK;
 
-    /* The filter only knows that the row exists. While a job of the user runs, user_wrote also needs the row's log
+    /* The filter only knows that the row exists. While a job of the user runs, user_update_row also needs the row's log
      * index. */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     if (last_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
-        set_settled(msg, head, from_uid);
+        set_just_handled(msg, head, from_uid);
         return OK;
     }
     if (find_known(msg, hash) != NULL)
@@ -241,6 +257,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (err != OK)
         return err;
 
+    /* An earlier lookup may have shown that the row does not exist (ahead.c). */
     struct row_user_channel row = {0};
     if (absent_has(msg, hash))
         err = ERR_NOT_FOUND;
@@ -251,20 +268,22 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (err == ERR_NOT_FOUND)
         absent_add(msg, hash);
 
-    /* Keep what was found for user_wrote, which must not read the store. */
+    /* Keep what was found for user_update_row, which must not read the store. */
     struct known_user *known = add_known(msg, hash);
     known->exists = err == OK;
     known->row = row;
     return OK;
 }
 
-void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
-                uint64_t index)
+void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
+                     uint64_t index)
 {
-    if (from_uid.len == 0 || is_settled(msg, head, from_uid))
+    if (from_uid.len == 0 || was_just_handled(msg, head, from_uid))
         return;
-    set_settled(msg, head, from_uid);
+    set_just_handled(msg, head, from_uid);
 
+    /* Find what user_look_up has learned about the row. A row that is in the filter needs no change, unless a job
+     * runs. */
     uint64_t last_job = last_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
@@ -281,7 +300,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 
     assert_in_tests(user_row_changed_index(&known->row) <= index); /* a delta keeps the row that has changed last */
     if (known->exists)
-        slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
+        slot_digest_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
         known->row = (struct row_user_channel){.first_seq = seq};
     absent_remove(msg, hash);
@@ -296,7 +315,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
         known->row.idle_index = index;
     }
 
-    slot_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
+    slot_digest_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     store_put_user_channel(msg->batch, slot->id, from_uid, head->channel, &known->row);
     msg->users_batch_no = msg->batch_no;
 }
@@ -319,6 +338,7 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
     if (row->selection.from_uid.len == 0)
         return;
 
+    /* from_uid has the names of all users of the job. intern_add returns the shared copy of that list. */
     struct interned *users = intern_add(&msg->job_users, row->selection.from_uid);
 
     /* The slots share the list, so only the first of them counts its names. */

@@ -10,16 +10,16 @@
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
 /* Call it before each append. Drops the cached user rows if all of them have been written to the store. */
 void users_begin_entry(struct msg *msg);
-void users_forget(struct msg *msg); /* clears the caches; call it after user rows were removed or installed */
+void users_clear_caches(struct msg *msg); /* call it after user rows were removed or installed */
 /* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the
  * pair's row. That entry must have written the open batch before its first change. */
-void users_forget_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid);
-/* Reads the user row that user_wrote will need. May write the open batch. */
+void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid);
+/* Reads the user row that user_update_row will need. May write the open batch. */
 MUST_USE enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                                struct why *why);
 /* Writes the user row, if necessary, after a message of the user was added to the open batch. */
-void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
-                uint64_t index);
+void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
+                     uint64_t index);
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 /* Notes that a job runs, so that new messages of its users write their rows again. Call it in the order in which the
  * jobs began. */

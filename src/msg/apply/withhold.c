@@ -8,12 +8,21 @@
  * the reason may be gone, for example because the block was lifted. append.c then refuses the whole command, and the
  * client sends it again.
  *
- * Thread: any, with a reader (needed.c). */
+ * Thread: any, with a reader (needed.c).
+ *
+ * Terms:
+ * - To *withhold* a payload is to replace it with a *stand-in*, a short number.
+ * - A *blocked* user is one whose new messages are refused.
+ * - A *part* of an append has its messages for one channel.
+ * - An *original* is the seq and time that an imported message brings from its source.
+ * - A *hole* is an imported range of seqs (message numbers) without messages.
+ * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c). */
 #include <stdio.h>
 #include <string.h>
 
 #include "msg/apply/state.h"
 
+/* The state of withhold_payloads. */
 struct withholding {
     struct msg *reader; /* NULL: no rows are read */
     struct blocks *blocks;
@@ -25,7 +34,7 @@ struct withholding {
 
 /* Returns a number that takes the place of the payload. Equal payloads of a command get the same number. So a batch
  * that reuses a client_msg_no fails in the same way for every sender, and does not reveal who is blocked. */
-static struct bytes stand_in(struct withholding *state, struct bytes payload)
+static struct bytes stand_in_for(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
         state->stand_ins = map_new();
@@ -39,9 +48,10 @@ static struct bytes stand_in(struct withholding *state, struct bytes payload)
     return bytes_of_string(number);
 }
 
-/* Gives the part arrays of its own, which the caller may change. */
-static void copy_part(struct arena *arena, struct command_part *part, struct message_body **ret_messages,
-                      struct command_original **ret_originals)
+/* Replaces the part's read-only arrays of messages and originals with copies in arena, and returns the copies for
+ * changing. A part without originals gets zeroed ones. */
+static void make_part_writable(struct arena *arena, struct command_part *part, struct message_body **ret_messages,
+                               struct command_original **ret_originals)
 {
     *ret_messages = arena_alloc(arena, part->messages_count * sizeof(**ret_messages));
     *ret_originals = arena_alloc(arena, part->messages_count * sizeof(**ret_originals));
@@ -53,8 +63,8 @@ static void copy_part(struct arena *arena, struct command_part *part, struct mes
     part->originals = *ret_originals;
 }
 
-/* Withholds the payloads of one part. A row that cannot be read decides nothing here: its error is reported when the
- * command is applied. */
+/* Withholds the payloads of those messages of one part whose sender is blocked, or that an import will skip. A row that
+ * cannot be read is no reason to withhold: its error is reported when the command is applied. */
 static void withhold_part(struct withholding *state, struct command_part *part)
 {
     struct message_body *messages = NULL;
@@ -78,11 +88,14 @@ static void withhold_part(struct withholding *state, struct command_part *part)
             continue;
 
         if (messages == NULL)
-            copy_part(state->arena, part, &messages, &originals);
+            make_part_writable(state->arena, part, &messages, &originals);
         originals[m].is_withheld = true;
-        messages[m].payload = stand_in(state, messages[m].payload);
+        messages[m].payload = stand_in_for(state, messages[m].payload);
         messages[m].topic = BYTES_NONE;
-        if (is_skipped && !found.result.edited) /* the names of an edited message are still stored, and are compared */
+
+        /* A skipped message may be a deleted one, so its sender and its client_msg_no go too. Those of an edited
+         * message are still stored, and are needed to compare the two messages. */
+        if (is_skipped && !found.result.edited)
             messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
     }
 }
@@ -93,7 +106,7 @@ bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot,
     if (reader == NULL && blocks_is_empty(blocks))
         return false;
 
-    struct withholding state = {.blocks = blocks, .slot = {.id = slot, .applied.index = UINT64_MAX}, .arena = arena};
+    struct withholding state = {.blocks = blocks, .slot = slot_for_reading(slot), .arena = arena};
     if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
         state.reader = reader;
 
