@@ -8,7 +8,12 @@
  * the slot's *old records*. These are the older delete records, and the jobs that have not changed.
  *
  * `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can return
- * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time. */
+ * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log.
+ * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - A *source* is a backup or a data directory that a restore reads. */
 #ifndef MSG_BACKUP_H
 #define MSG_BACKUP_H
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The blocked users of all slots (blocks.h). A user is usually blocked in every slot, so the slots share one map. */
+/* The blocked users of all slots (blocks.h). A user is usually blocked in every slot, so the slots share one map.
+ *
+ * Terms: A *blocked* user is one whose new messages are refused. A *slot* is one shard of the channels, with its own
+ * Raft log. */
 #include "msg/blocks.h"
 
 #include <pthread.h>
@@ -58,6 +61,7 @@ static void unlock(struct blocks *blocks)
     assert(error == 0);
 }
 
+/* Tests the user's bit for this slot. user is NULL if no slot blocks the user. */
 static bool is_blocked_in(const struct blocked_user *user, uint32_t slot)
 {
     return user != NULL && (user->slots[slot / 8] >> slot % 8 & 1) != 0;

@@ -11,6 +11,9 @@
  * and seqs of different histories cannot be compared, so a position of another history is an error.
  *
  * Slices and arrays of answers are in the arena that the caller passes. Thread: any.
+ *
+ * Terms: A *reader* is a client that follows the changes of a channel. Its *position* says how much of the channel
+ * it knows. A *seq* is the number of a message in its channel.
  */
 #ifndef MSG_CHANGES_H
 #define MSG_CHANGES_H
@@ -37,6 +40,7 @@ struct msg_position {
 /* Checks the bounds of the fields. Call it for each position that comes from a client or another node. */
 static inline bool msg_position_is_valid(const struct msg_position *position)
 {
+    /* The OR of the fields is 0 only if all are, and above INT64_MAX only if one is. */
     uint64_t all = position->index | position->seq | position->scan_seq | position->scan_index | position->seen_index;
     return position->history == 0 ? all == 0 : all <= INT64_MAX;
 }

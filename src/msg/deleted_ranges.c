@@ -6,6 +6,12 @@
  * no search here uses an iterator to find the next message. The deleted ranges give the seq of that message, and the
  * search reads it directly. Seqs after last_seq of the channel row are never deleted, because each delete writes that
  * row.
+ *
+ * Terms:
+ * - A *seq* is the number of a message in its channel.
+ * - A *deleted range* is a row that says that the seqs from A to B are deleted.
+ * - The *channel row* (rows.row) has the counts of a channel. A send does not write it, so its last_seq can be old.
+ * - A *tombstone* is RocksDB's record that a row was removed.
  */
 #include "msg/inner.h"
 
@@ -17,13 +23,14 @@ struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, ui
     to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
     struct store_iter *iter =
         store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
+    /* Let the iterator jump over the tombstones of the ranges that were merged into the longest one. */
     store_iter_expect_deleted_range(iter, rows.row->longest_deleted);
     return iter;
 }
 
 enum err rows_find_deleted_range(struct channel_rows rows, uint64_t seq, struct row_deleted *ret)
 {
-    struct store_iter *iter = rows_iter_deleted(rows, seq, seq, true);
+    struct store_iter *iter = rows_iter_deleted(rows, seq, seq, /* descending */ true);
     bool is_found = store_iter_next(iter);
     if (is_found)
         *ret = *store_iter_deleted_row(iter);
@@ -37,7 +44,8 @@ static struct found_message found_of(uint64_t seq, const struct row_message *row
 }
 
 /* Reads the message with exactly this seq. */
-static enum err get(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
+static enum err read_message(struct channel_rows rows, uint64_t seq, struct store_value *value,
+                             struct found_message *ret)
 {
     struct row_message row;
     enum err err = store_get_message(rows.store, rows.snapshot, rows.slot, rows.channel, seq, value, &row);
@@ -53,15 +61,15 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
      * all removed rows, even beyond its bounds. So in a channel with deletes, use the iterator only if at least two
      * messages were stored after the channel row. */
     if (rows.row->deleted_count > 0) {
-        enum err err = get(rows, first + 1, value, ret);
+        enum err err = read_message(rows, first + 1, value, ret);
         if (err == ERR_NOT_FOUND)
-            return get(rows, first, value, ret);
+            return read_message(rows, first, value, ret);
         if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
             return err;
     }
 
-    struct store_iter *iter =
-        store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first, MSG_SEQ_MAX, true);
+    struct store_iter *iter = store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first,
+                                                  MSG_SEQ_MAX, /* descending */ true);
     bool is_found = store_iter_next(iter);
     if (is_found)
         *ret = found_of(store_iter_seq(iter), store_iter_message(iter));
@@ -77,7 +85,7 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
      * last message. */
     enum err err = ERR_NOT_FOUND;
     if (seq > row->last_seq && seq < MSG_SEQ_MAX)
-        err = get(rows, seq, value, ret);
+        err = read_message(rows, seq, value, ret);
     if (err == ERR_NOT_FOUND && seq > row->last_seq) {
         err = rows_find_newest(rows, value, ret);
         if (err == OK && ret->seq > seq)
@@ -94,9 +102,9 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     if (seq <= row->first_deleted_end)
         return ERR_NOT_FOUND;
 
-    err = get(rows, seq, value, ret);
+    err = read_message(rows, seq, value, ret);
     if (err == ERR_NOT_FOUND) /* most deleted ranges have one seq, and a point read is cheaper than finding the range */
-        err = get(rows, seq - 1, value, ret);
+        err = read_message(rows, seq - 1, value, ret);
     if (err != ERR_NOT_FOUND)
         return err;
 
@@ -105,14 +113,14 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     struct row_deleted deleted_range;
     err = rows_find_deleted_range(rows, seq, &deleted_range);
     if (err == OK)
-        err = get(rows, deleted_range.start - 1, value, ret);
+        err = read_message(rows, deleted_range.start - 1, value, ret);
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
 /* ---- testing ascending seqs with one iterator --------------------------------------------------- */
 void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
 {
-    *ret = (struct deleted_ranges){.iter = rows_iter_deleted(rows, range.start, range.end, false)};
+    *ret = (struct deleted_ranges){.iter = rows_iter_deleted(rows, range.start, range.end, /* descending */ false)};
     ret->is_valid = store_iter_next(ret->iter);
     if (ret->is_valid)
         ret->at = *store_iter_deleted_row(ret->iter);
@@ -132,6 +140,7 @@ bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct s
 
 bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
+    /* Step forward, and seek once if that has not been enough after STEPS_MAX steps. */
     for (uint32_t steps = 0; deleted_ranges->is_valid && deleted_ranges->at.end < seq; steps++) {
         if (steps == STEPS_MAX)
             store_iter_seek(deleted_ranges->iter, seq);

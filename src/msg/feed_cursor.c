@@ -9,6 +9,12 @@
  * included slot: its log index is given as the difference from that of the previous included slot, with the sign in bit
  * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 repairs, v slot, v
  * target, v number, the position, and v forgotten.
+ *
+ * Terms:
+ * - The *feed* is one stream of the messages and deletes of many channels.
+ * - A *slot* is one shard of the channels, with its own Raft log.
+ * - A *cursor* says how far a client has read the feed: one log index for each slot that it *includes*.
+ * - A *scan* reads the rows of a slot, when the changes since the cursor are no longer in memory (struct feed_scan).
  */
 #include "msg/feed.h"
 
@@ -22,6 +28,7 @@ enum { SLOT_INCLUDED = 1, SLOT_DESCENDS = 2 }; /* the two low bits of the varint
 
 uint64_t feed_filter_hash(struct feed_filter filter)
 {
+    /* The type is -1 for all types, so 1 is added to make it unsigned. */
     return hash64_of_pair((uint64_t)filter.type + 1, filter.prefix);
 }
 
@@ -46,32 +53,32 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
 /* Writes the slots of a cursor, in the format that the top of this file describes. */
 static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 {
-    uint64_t last = 0, skipped = 0;
+    uint64_t previous_index = 0, excluded_count = 0;
     for (uint32_t i = 0; i < cursor->slot_count; i++) {
         const struct feed_slot *slot = &cursor->slots[i];
         if (!slot->is_included) {
-            skipped++;
+            excluded_count++;
             continue;
         }
 
-        if (skipped > 0)
-            buf_put_varint(buf, skipped << 1);
-        if (slot->index >= last)
-            buf_put_varint(buf, (slot->index - last) << 2 | SLOT_INCLUDED);
+        if (excluded_count > 0)
+            buf_put_varint(buf, excluded_count << 1);
+        if (slot->index >= previous_index)
+            buf_put_varint(buf, (slot->index - previous_index) << 2 | SLOT_INCLUDED);
         else
-            buf_put_varint(buf, (last - slot->index) << 2 | SLOT_DESCENDS | SLOT_INCLUDED);
-        last = slot->index;
-        skipped = 0;
+            buf_put_varint(buf, (previous_index - slot->index) << 2 | SLOT_DESCENDS | SLOT_INCLUDED);
+        previous_index = slot->index;
+        excluded_count = 0;
     }
 
-    if (skipped > 0)
-        buf_put_varint(buf, skipped << 1);
+    if (excluded_count > 0)
+        buf_put_varint(buf, excluded_count << 1);
 }
 
 /* Reads what write_slots has written. Invalid input makes the codec fail. */
 static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 {
-    uint64_t last = 0;
+    uint64_t previous_index = 0;
     for (uint64_t i = 0; i < cursor->slot_count && !codec->in.failed;) {
         uint64_t word = reader_varint(&codec->in);
 
@@ -84,14 +91,14 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 
         /* An odd value is one slot. Its log index is relative to that of the previous included slot. */
         uint64_t distance = word >> 2;
-        last = (word & SLOT_DESCENDS) != 0 ? last - distance : last + distance;
-        codec_check(codec, last <= INDEX_MAX);
-        cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true};
+        previous_index = (word & SLOT_DESCENDS) != 0 ? previous_index - distance : previous_index + distance;
+        codec_check(codec, previous_index <= INDEX_MAX);
+        cursor->slots[i++] = (struct feed_slot){.index = previous_index, .is_included = true};
     }
 }
 
 /* Writes or reads the varints that come before the slots. */
-static void head_fields(struct codec *codec, struct feed_cursor *cursor)
+static void prefix_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->origin, UINT64_MAX);
     codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
@@ -99,7 +106,7 @@ static void head_fields(struct codec *codec, struct feed_cursor *cursor)
 
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
 {
-    codec_u8(codec, &scan->phase, FEED_NUMBERS);
+    codec_u8(codec, &scan->phase, /* max */ FEED_NUMBERS);
     if (scan->phase == FEED_NO_SCAN)
         return;
 
@@ -120,7 +127,7 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     buf_put_u8(buf, VERSION);
     buf_put_le64(buf, cursor->cluster);
     buf_put_le64(buf, cursor->filter);
-    head_fields(&codec, &copy);
+    prefix_fields(&codec, &copy);
     write_slots(buf, cursor);
     feed_scan_fields(&codec, &copy.scan);
 
@@ -143,6 +150,7 @@ static bool has_valid_scan(const struct feed_cursor *cursor)
 enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena, struct feed_cursor *ret,
                             struct why *why)
 {
+    /* Later versions of the format have a higher first byte, so a lower one is no cursor at all. */
     if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] < VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
 
@@ -157,7 +165,7 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
     struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
     cursor.filter = reader_le64(&codec.in);
-    head_fields(&codec, &cursor);
+    prefix_fields(&codec, &cursor);
     if (!codec.in.failed && cursor.slot_count != slot_count)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is of a cluster with %u slots; this one has %u",
                        cursor.slot_count, slot_count);
@@ -181,6 +189,8 @@ struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t 
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress)
 {
     cursor->slots[slot] = (struct feed_slot){progress->index, .is_included = true};
+    /* Store a scan that is under way, or clear the one that this slot has finished. Otherwise keep the scan of another
+     * slot. */
     if (progress->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
         cursor->scan = progress->scan;
 }

@@ -12,6 +12,13 @@
  * A cursor is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning. The chunks of a session are numbered
  * from 0. All functions return ERR_CORRUPT or ERR_DISK_FAILED if a read or write fails.
  * Thread: a source is used by one thread at a time, a sink by the apply thread.
+ *
+ * Terms:
+ * - This copying is called an *install*. A *chunk* is the rows that are sent in one piece, and its *cursor* says where
+ *   the next one begins.
+ * - A *session* is one install. Its *marker* is a row that says that it has begun and not ended.
+ * - A *slot* is one shard of the channels, with its own Raft log.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
  */
 #ifndef MSG_INSTALL_H
 #define MSG_INSTALL_H

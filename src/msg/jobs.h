@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes.
- * Thread: any. */
+ * Thread: any.
+ *
+ * Terms:
+ * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
+ * - A *purge* removes deleted bytes from a node's files.
+ * - An *erasure* is a delete whose bytes must be purged at once.
+ * - A delete is *proven* when the slot has recorded that all nodes have applied or purged it (apply/proof.c).
+ * - The *floor* is the log index up to which the records of old deletes, and ended jobs, are removed. */
 #ifndef MSG_JOBS_H
 #define MSG_JOBS_H
 

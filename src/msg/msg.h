@@ -3,7 +3,15 @@
  *
  * It is deterministic: the same commands give the same rows and digests on every replica. Time and random
  * values come with the command.
- * Thread: one thread applies; queries run on any thread and read their own snapshot. */
+ * Thread: one thread applies; queries run on any thread and read their own snapshot.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
+ * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
+ * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
+ * - A *dedup row* remembers the client_msg_no of a message, so that a retry is recognized. */
 #ifndef MSG_MSG_H
 #define MSG_MSG_H
 

@@ -2,6 +2,12 @@
 /*
  * Keeps the latest changes of each slot in a ring buffer, in which a new change replaces the oldest. The changes are
  * also linked in chains by the hash of their channel, so that recent_forget need not read the whole ring.
+ *
+ * Terms:
+ * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
+ * - A *seq* is the number of a message in its channel.
+ * - A *change* is a delete or an edit, or a *run*: consecutive messages of one channel in one entry.
+ * - To *forget* a channel is to remove it together with its name (its id), which must then leave the memory too.
  */
 #include "msg/recent.h"
 
@@ -12,7 +18,7 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-enum { CAPACITY = 131072, RING_MIN = 4 };
+enum { DEFAULT_CAPACITY = 131072, RING_MIN = 4 };
 
 struct change_ring {
     pthread_mutex_t lock;
@@ -42,6 +48,7 @@ static void unlock_ring(struct change_ring *ring)
     assert(error == 0);
 }
 
+/* Returns the change with the number n. Changes are numbered in the order in which they were added. */
 static struct recent_change *change_at(const struct recent *recent, const struct change_ring *ring, uint64_t n)
 {
     return &ring->changes[n % recent->capacity];
@@ -53,11 +60,12 @@ static void remove_name(struct recent_change *change)
     change->channel.id = BYTES_NONE;
 }
 
+/* Removes the oldest change, and records that the ring no longer reaches back to its entry. */
 static void remove_oldest(struct recent *recent, struct change_ring *ring)
 {
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
 
-    /* The ring may have lost only a part of this entry's changes, but it can vouch only for later entries. */
+    /* The ring may have lost only a part of this entry's changes, but it is complete only for later entries. */
     ring->after = oldest->index;
     remove_name(oldest);
 }
@@ -66,7 +74,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 {
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct change_ring));
     recent->slot_count = slot_count;
-    recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_MIN);
+    recent->capacity = MAX((capacity != 0 ? capacity : DEFAULT_CAPACITY) / slot_count, RING_MIN);
 
     for (uint32_t i = 0; i < slot_count; i++) {
         int error = pthread_mutex_init(&recent->rings[i].lock, NULL);
@@ -78,7 +86,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 void recent_free(struct recent *recent)
 {
     for (uint32_t i = 0; i < recent->slot_count; i++) {
-        recent_begin(recent, i, 0);
+        recent_begin(recent, i, /* applied_index */ 0); /* frees the channel ids of the changes */
         free(recent->rings[i].changes);
         free(recent->rings[i].chains);
         pthread_mutex_destroy(&recent->rings[i].lock);
@@ -98,7 +106,7 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
 }
 
 /* Adds a change with a copy of its channel id. The caller holds the ring's lock. */
-static void add(struct recent *recent, struct change_ring *ring, struct recent_change change)
+static void add_change(struct recent *recent, struct change_ring *ring, struct recent_change change)
 {
     if (ring->changes == NULL) {
         ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
@@ -128,6 +136,7 @@ static bool continues_run(const struct recent_change *change, uint64_t index, ui
 
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq)
 {
+    /* A message id consists of the slot, the log index of the entry, and the message's position in the entry. */
     uint64_t index = message_id_log_index(message_id);
     uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
     struct change_ring *ring = lock_ring(recent, message_id_slot(message_id));
@@ -136,7 +145,8 @@ void recent_add_message(struct recent *recent, uint64_t message_id, struct chann
     if (last != NULL && continues_run(last, index, position, channel, seq))
         last->count++;
     else
-        add(recent, ring,
+        add_change(
+            recent, ring,
             (struct recent_change){.index = index, .channel = channel, .seq = seq, .position = position, .count = 1});
     unlock_ring(ring);
 }
@@ -144,7 +154,7 @@ void recent_add_message(struct recent *recent, uint64_t message_id, struct chann
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
 {
     struct change_ring *ring = lock_ring(recent, slot);
-    add(recent, ring, (struct recent_change){.index = index, .channel = channel});
+    add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
     unlock_ring(ring);
 }
 
@@ -152,15 +162,15 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
 {
     uint64_t hash = channel_hash(channel);
     struct change_ring *ring = lock_ring(recent, slot);
-    add(recent, ring, (struct recent_change){.index = index, .channel = channel});
+    add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
 
-    /* The change that was just added is the first of the channel's hash chain. The rest of the chain may have left
-     * the ring. */
-    for (uint64_t end = ring->end; end > ring->first;) {
-        struct recent_change *change = change_at(recent, ring, end - 1);
+    /* Follow the channel's hash chain from the change that was just added. A link is the number of a change plus 1.
+     * Stop at a change that has left the ring. */
+    for (uint64_t link = ring->end; link > ring->first;) {
+        struct recent_change *change = change_at(recent, ring, link - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))
             remove_name(change);
-        end = change->previous;
+        link = change->previous;
     }
     unlock_ring(ring);
 }

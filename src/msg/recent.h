@@ -28,10 +28,12 @@ void recent_free(struct recent *recent);
 
 /* Removes all changes of the slot, and starts recording with the entry after applied_index. */
 void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index);
+/* Records a new message. Its slot and log index are part of message_id. */
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq);
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
 /* Like recent_add_delete, but also erases the channel's name from all recorded changes. */
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
+/* Records that all changes of the entries up to `index` were added. Call it after each entry. */
 void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index);
 
 /* Runs with a lock held; `change` is valid only during the call. Returns whether to continue. */

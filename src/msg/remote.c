@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Encodes and decodes the queries, answers and results that nodes exchange when they forward a request. Each *_fields
- * function both writes and reads its value, depending on the codec (base/codec.h).
+ * function both writes and reads its value, depending on the codec (base/codec.h). The last argument of
+ * codec_u8, codec_u32, codec_u64 and codec_ranges is the highest value or count that reading accepts, and that of
+ * codec_block the greatest length. codec_check makes reading fail unless its condition holds. msg/types.h describes the
+ * values.
+ *
+ * Terms: A *query* describes a read, and has an *answer*. A *result* is the outcome of a command, which is a write.
+ * A *slot* is one shard of the channels, with its own Raft log.
  */
 #include "msg/remote.h"
 
@@ -9,13 +15,13 @@
 #include "wire/command.h"
 #include "wire/limits.h"
 
-enum { TEXT_MAX_BYTES = 256 };
+enum { TEXT_MAX_BYTES = 256 }; /* of the error text in an answer */
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
 static void page_query_fields(struct codec *codec, struct msg_page_query *query)
 {
-    codec_channel(codec, &query->channel, false);
+    codec_channel(codec, &query->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &query->from_seq, &query->to_seq, &query->since_ms, &query->until_ms);
     codec_u32(codec, &query->limit, MSG_PAGE_MAX_MESSAGES);
     codec_check(codec, query->limit > 0);
@@ -27,14 +33,15 @@ static void page_query_fields(struct codec *codec, struct msg_page_query *query)
 
 static void channels_query_fields(struct codec *codec, struct msg_channels_query *query)
 {
-    uint32_t type = (uint32_t)(query->type + 1); /* -1 means all types */
+    /* The type -1 means all types, so the type is sent plus 1. */
+    uint32_t type = (uint32_t)(query->type + 1);
     codec_u32(codec, &type, UINT8_MAX + 1);
     if (codec_is_reading(codec))
         query->type = (int)type - 1;
 
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     codec_block(codec, &query->prefix, CHANNEL_ID_MAX_BYTES);
-    codec_channel(codec, &query->after, true);
+    codec_channel(codec, &query->after, /* may_be_none */ true);
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
@@ -42,7 +49,7 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
 {
     /* A NULL channel is sent as a channel with an empty id. */
     struct channel channel = query->channel == NULL ? (struct channel){0} : *query->channel;
-    codec_channel(codec, &channel, true);
+    codec_channel(codec, &channel, /* may_be_none */ true);
     if (codec_is_reading(codec) && channel.id.len > 0) {
         struct channel *kept = arena_alloc(codec->arena, sizeof(*kept));
         *kept = channel;
@@ -57,15 +64,17 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
+/* The place at which a count of expired messages continues within one channel. */
 static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
 {
     codec_u64(codec, &place->from_ms, UINT64_MAX);
     codec_bool(codec, &place->is_counted);
 }
 
+/* A delete request that is only tried out, to learn what it would remove. */
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
 {
-    codec_channel(codec, &query->channel, false);
+    codec_channel(codec, &query->channel, /* may_be_none */ false);
     codec_u8(codec, &query->form, MSG_DELETE_ALL);
     codec_ranges(codec, &query->ranges, &query->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &query->keep, &query->before_ms);
@@ -79,7 +88,7 @@ static void seq_field(struct codec *codec, uint64_t *seq)
     codec_u64(codec, seq, UINT64_MAX);
 }
 
-static void name_field(struct codec *codec, struct bytes *name)
+static void client_msg_no_field(struct codec *codec, struct bytes *name)
 {
     codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
@@ -93,7 +102,7 @@ static void selection_query_fields(struct codec *codec, struct msg_selection_que
     codec_u32(codec, &query->rows_max, MSG_SELECTED_ROWS_MAX);
     codec_u32(codec, &query->limit, MSG_SELECTED_ROWS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
-    codec_channel(codec, &query->next, true);
+    codec_channel(codec, &query->next, /* may_be_none */ true);
     CODEC_NUMBERS(codec, &query->below_index, &query->next_seq);
 }
 
@@ -104,14 +113,16 @@ void msg_position_fields(struct codec *codec, struct msg_position *position)
     codec_check(codec, msg_position_is_valid(position));
 }
 
+/* A client that follows a channel, and how much of the channel it knows. */
 static void reader_fields(struct codec *codec, struct msg_reader *reader)
 {
-    codec_channel(codec, &reader->channel, false);
+    codec_channel(codec, &reader->channel, /* may_be_none */ false);
     msg_position_fields(codec, &reader->position);
     codec_bool(codec, &reader->is_by_index);
     CODEC_NUMBERS(codec, &reader->read_seq);
 }
 
+/* The filter of a consumer (a named reader of changes), and the log index that it has confirmed. */
 static void consumer_progress_fields(struct codec *codec, struct consumer_progress *progress)
 {
     codec_u32(codec, &progress->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
@@ -133,10 +144,11 @@ static void changes_query_fields(struct codec *codec, struct msg_changes_query *
 
 static void feed_progress_fields(struct codec *codec, struct feed_progress *progress)
 {
+    /* A log index is limited by the bits that it has in a message id. */
     codec_u64(codec, &progress->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
     codec_u64(codec, &progress->sent_id, UINT64_MAX);
     feed_scan_fields(codec, &progress->scan);
-    codec_channel(codec, &progress->at, true);
+    codec_channel(codec, &progress->at, /* may_be_none */ true);
 }
 
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
@@ -176,7 +188,7 @@ static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
     CODEC_NUMBERS(codec, &query->below.major, &query->below.minor);
 }
 
-/* Returns false if the kind is not known. */
+/* Writes or reads a query of any kind. Returns false if the kind is not known. */
 static bool query_fields(struct codec *codec, struct msg_query *query)
 {
     codec_u8(codec, &query->kind, UINT8_MAX);
@@ -211,7 +223,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         codec_bool(codec, &query->rules.is_one_channel);
         codec_block(codec, &query->rules.lifted, HOLD_NAME_MAX_BYTES);
         ttl_place_fields(codec, &query->rules.ttls);
-        codec_channel(codec, &query->rules.after, true);
+        codec_channel(codec, &query->rules.after, /* may_be_none */ true);
         return true;
     case MSG_QUERY_FEED:
         feed_query_fields(codec, &query->feed);
@@ -234,10 +246,10 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
     case MSG_QUERY_CHANNEL:
-        codec_channel(codec, &query->channel, false);
+        codec_channel(codec, &query->channel, /* may_be_none */ false);
         codec_u64(codec, &query->number, UINT64_MAX);
         CODEC_ARRAY(codec, query->seqs, query->seqs_count, MSG_QUERY_ITEMS_MAX, seq_field);
-        CODEC_ARRAY(codec, query->names, query->names_count, MSG_QUERY_ITEMS_MAX, name_field);
+        CODEC_ARRAY(codec, query->names, query->names_count, MSG_QUERY_ITEMS_MAX, client_msg_no_field);
         codec_block(codec, &query->from_uid, MESSAGE_FROM_UID_MAX_BYTES);
         return true;
     case MSG_QUERY_KINDS:
@@ -300,7 +312,7 @@ static void page_fields(struct codec *codec, struct msg_page *page)
 
 static void channel_fields(struct codec *codec, struct msg_channel *channel)
 {
-    codec_channel(codec, &channel->channel, true);
+    codec_channel(codec, &channel->channel, /* may_be_none */ true);
     codec_u32(codec, &channel->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &channel->first_seq, &channel->last_seq, &channel->message_count, &channel->deleted_count,
                   &channel->bytes, &channel->last_timestamp_ms, &channel->delete_version, &channel->created_ms,
@@ -314,13 +326,16 @@ static void channels_fields(struct codec *codec, struct msg_channels *channels)
 {
     CODEC_ARRAY(codec, channels->channels, channels->count, MSG_LIST_MAX, channel_fields);
     codec_bool(codec, &channels->more);
+    /* The next query continues after the last channel, so with `more` there must be one. */
     codec_check(codec, !channels->more || channels->count > 0);
 }
 
+/* A record of the delete log, which says what one delete has removed. */
 static void record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     codec_u32(codec, &record->slot, SLOTS_MAX - 1);
-    codec_channel(codec, &record->channel, true);
+    codec_channel(codec, &record->channel, /* may_be_none */ true);
+    /* A channel that was removed together with its name has a trace in place of its id. */
     if (record->channel.id.len == 0)
         codec_trace(codec, &record->trace);
     codec_ranges(codec, &record->ranges, &record->ranges_count, DELETE_RANGES_MAX);
@@ -328,7 +343,8 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
     fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
-/* A record in a list must say which seqs it is about, by its ranges or by its demand. */
+/* A delete record in a list. It must say which messages it is about: by its ranges, or by its demand, which is what a
+ * request such as "keep the newest 100" has asked for. */
 static void listed_record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     record_fields(codec, record);
@@ -351,7 +367,7 @@ static void selected_channel_fields(struct codec *codec, struct msg_selected_cha
     /* `messages` is NULL if the query did not ask for them. `count` is set even then, so the array has a length of
      * its own. */
     uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
-    codec_channel(codec, &channel->channel, false);
+    codec_channel(codec, &channel->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
     codec_bool(codec, &channel->is_held);
 
@@ -368,7 +384,8 @@ static void selected_fields(struct codec *codec, struct msg_selected *selected)
     CODEC_ARRAY(codec, selected->channels, selected->channels_count, MSG_SELECTED_ROWS_MAX, selected_channel_fields);
     codec_bool(codec, &selected->is_blocked);
     codec_bool(codec, &selected->more);
-    codec_channel(codec, &selected->next, true);
+    codec_channel(codec, &selected->next, /* may_be_none */ true);
+    /* With `more`, the answer must say where to continue. */
     codec_check(codec, !selected->more || selected->next.id.len > 0);
     CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index, &selected->held_empty_channels);
 }
@@ -393,7 +410,8 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
                   &job->last_index, &job->ended_index, &job->changed_index, &job->held_messages);
 }
 
-static void lag_fields(struct codec *codec, uint64_t *since_ms)
+/* The time of the oldest delete that one consumer has not confirmed. */
+static void lag_field(struct codec *codec, uint64_t *since_ms)
 {
     CODEC_NUMBERS(codec, since_ms);
 }
@@ -405,6 +423,7 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
     CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->applied_index);
 }
 
+/* What has changed in one channel since the position of a client. */
 static void change_fields(struct codec *codec, struct msg_change *change)
 {
     codec_err(codec, &change->err);
@@ -419,6 +438,7 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     codec_bool(codec, &change->unread_is_lower_bound);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);
+    /* A history of 0 is the position of a client that has read nothing. No successful answer has it. */
     codec_check(codec, change->err != OK || (change->start.history != 0 && change->next.history != 0));
 }
 
@@ -428,10 +448,12 @@ static void changes_fields(struct codec *codec, struct msg_changes *changes)
     CODEC_NUMBERS(codec, &changes->bytes, &changes->applied_index);
 }
 
+/* One event of the change feed. It has either a message or ranges. FEED_FORGET has no channel, because it reports
+ * channels that were removed together with their names. */
 static void event_fields(struct codec *codec, struct feed_event *event)
 {
     codec_u8(codec, &event->kind, FEED_FORGET);
-    codec_channel(codec, &event->channel, event->kind == FEED_FORGET);
+    codec_channel(codec, &event->channel, /* may_be_none */ event->kind == FEED_FORGET);
     CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
 
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
@@ -453,6 +475,7 @@ static void feed_batch_fields(struct codec *codec, struct feed_batch *batch)
     CODEC_NUMBERS(codec, &batch->applied_index);
 }
 
+/* Writes or reads the answer to a query of this kind. The kind itself is not sent, because the asking node knows it. */
 static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *answer)
 {
     codec_err(codec, &answer->err);
@@ -508,7 +531,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         codec_bool(codec, &answer->blocks.more);
         return;
     case MSG_QUERY_LAGS:
-        CODEC_ARRAY(codec, answer->lags.since_ms, answer->lags.count, CONSUMERS_MAX, lag_fields);
+        CODEC_ARRAY(codec, answer->lags.since_ms, answer->lags.count, CONSUMERS_MAX, lag_field);
         CODEC_NUMBERS(codec, &answer->lags.applied_index);
         return;
     case MSG_QUERY_CONSUMERS:
@@ -517,7 +540,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
     case MSG_QUERY_RULES:
         retention_rules_fields(codec, &answer->rules.rules);
         CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.held_messages);
-        codec_channel(codec, &answer->rules.next, true);
+        codec_channel(codec, &answer->rules.next, /* may_be_none */ true);
         ttl_place_fields(codec, &answer->rules.ttls);
         return;
     case MSG_QUERY_KINDS:
@@ -529,9 +552,9 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
 void msg_encode_answer(struct buf *buf, uint8_t kind, const struct msg_answer *answer)
 {
     struct codec codec = codec_writer(buf);
-    struct msg_answer cut = *answer;
-    cut.text.len = MIN(cut.text.len, TEXT_MAX_BYTES);
-    answer_fields(&codec, kind, &cut);
+    struct msg_answer shortened = *answer;
+    shortened.text.len = MIN(shortened.text.len, TEXT_MAX_BYTES);
+    answer_fields(&codec, kind, &shortened);
 }
 
 enum err msg_decode_answer(struct bytes bytes, uint8_t kind, struct arena *arena, struct msg_answer *ret,
@@ -588,7 +611,7 @@ void msg_encode_result(struct buf *buf, const struct msg_result *result)
 
 struct msg_result *msg_decode_result(struct bytes bytes)
 {
-    struct msg_result *ret = msg_result_new(0);
+    struct msg_result *ret = msg_result_new(/* kind */ 0); /* result_fields sets the kind */
     struct codec codec = codec_reader(bytes, &ret->arena);
     result_fields(&codec, ret);
     ret->deleted.hold = arena_copy(&ret->arena, ret->deleted.hold); /* the result outlives `bytes` */

@@ -2,6 +2,9 @@
 /*
  * The retention queries: which messages of a channel have expired, and when the channel must be checked next. The
  * leader of a slot (node/upkeep/expiry.c) runs them and proposes the commands that they return. Thread: any.
+ *
+ * Terms: *Retention* deletes messages by limits on their age, number or size. A *ttl* is the time to live of one
+ * message, and the *ttl index* lists the messages that have one.
  */
 #ifndef MSG_RETENTION_H
 #define MSG_RETENTION_H

@@ -2,6 +2,13 @@
 /*
  * The part of types.h for deletes across channels: the query for the messages of a selection (base/selection.h), and
  * the state of the jobs that delete them.
+ *
+ * Terms:
+ * - A *selection* says which messages to delete: by users, channels and time. A *job* deletes them in the background.
+ * - A *slot* is one shard of the channels, with its own Raft log.
+ * - A *consumer* is a named reader of changes. It *confirms* the log index up to which it has processed a slot.
+ * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
+ * - A *purge* removes deleted bytes from a node's files.
  */
 #ifndef MSG_SELECTION_TYPES_H
 #define MSG_SELECTION_TYPES_H
@@ -83,7 +90,8 @@ struct msg_delete_job {
     struct bytes recorded_channel_id; /* the id, while a delete record of the job has it; otherwise empty */
 };
 
-/* Returns all that the slot knows about the channels of a job, for consumer_is_concerned. */
+/* Returns a selection with all that the slot knows about the channels of a job, for consumer_is_concerned. An ended job
+ * has lost its channel id, but one of its delete records may still have it. */
 static inline struct selection msg_job_channels(const struct msg_delete_job *job)
 {
     struct selection ret = job->selection;

@@ -5,6 +5,9 @@
  * so that reads skip them. This list distinguishes them from deleted messages, so that they are not reported as
  * deleted.
  * Format: for each range, le64 start and le64 end, ascending.
+ *
+ * Terms: A *seq* is the number of a message in its channel. `skipped` is the encoded list, as the channel's row
+ * stores it.
  */
 #include "msg/inner.h"
 
@@ -41,7 +44,7 @@ static void put_range(struct buf *buf, uint64_t start, uint64_t end)
 }
 
 /* Returns an allocated copy of the contents of buf, and frees buf. */
-static struct bytes take(struct buf *buf)
+static struct bytes take_bytes(struct buf *buf)
 {
     struct bytes ret = buf->len == 0 ? BYTES_NONE : bytes_of(alloc_copy(buf->data, buf->len), buf->len);
     buf_done(buf);
@@ -53,7 +56,7 @@ struct bytes skipped_add(struct bytes skipped, struct range range)
     struct buf buf = BUF_INIT;
     buf_append_bytes(&buf, skipped);
     put_range(&buf, range.start, range.end);
-    return take(&buf);
+    return take_bytes(&buf);
 }
 
 struct bytes skipped_encode(const struct ranges *ranges)
@@ -61,5 +64,5 @@ struct bytes skipped_encode(const struct ranges *ranges)
     struct buf buf = BUF_INIT;
     for (size_t i = 0; i < ranges->count; i++)
         put_range(&buf, ranges->items[i].start, ranges->items[i].end);
-    return take(&buf);
+    return take_bytes(&buf);
 }
