@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* msg_get_changes: finds the changes of a channel since a position (msg/changes.h). Two phases move the position
+/*
+ * msg_get_changes: finds the changes of a channel since a position (msg/changes.h). Two phases move the position
  * forward.
  *
  * 1. Deletes and edits. They normally come from the delete log. If records after the position were already removed,
@@ -11,7 +12,22 @@
  * 2. New messages. They are read as a page (page.c).
  *
  * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
- * channel has not changed. */
+ * channel has not changed.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A reader is a client that keeps a copy of a channel. Its position says what it has: the deletes and edits up to a
+ *   log index, and the messages up to a seq. To "drop" seqs is to remove their messages from that copy.
+ * - A history is the life of a cluster between two restores. A position with history 0 is that of a new reader.
+ * - An answer reports the log entries up to through_index: the limit of the query, or else the last applied entry.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - To forget a channel (the command FORGET) is to remove an empty channel together with its name.
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
+ */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
@@ -19,7 +35,7 @@
 enum {
     RECORDS_MAX = 2000, /* delete records that one answer reads for a channel */
     /* towards max_bytes, an edited message that is read but not returned counts as 1/16 of its size */
-    SKIPPED_SHARE = 16,
+    UNSENT_EDIT_DIVISOR = 16,
     ITEM_BYTES = 128 /* what a changed channel or a delete record counts towards max_bytes, without its ranges */
 };
 
@@ -41,7 +57,7 @@ struct changes_lookup {
 
     /* The current reader: */
     struct msg_change *change;
-    struct msg_position at;
+    struct msg_position at;     /* its position after what the answer has so far */
     struct msg_message *edited; /* change->edited */
     uint32_t edited_capacity;
     /* deleted: the ranges for change->deleted. recorded: the ranges of change->records */
@@ -85,24 +101,24 @@ static struct range_list range_list_without(const struct range_list *list, const
 {
     struct range_list ret = {0};
     for (uint32_t i = 0, k = 0; i < list->count; i++) {
-        /* `left` is the part of this range that is still to be compared with `others`. */
-        struct range left = list->items[i];
-        for (; k < others->count && others->items[k].start <= left.end; k++) {
-            if (others->items[k].start > left.start)
-                range_list_add(&ret, arena, (struct range){left.start, others->items[k].start - 1});
-            left.start = MAX(left.start, others->items[k].end + 1);
-            if (others->items[k].end > left.end)
+        /* `rest` is the part of this range that is still to be compared with `others`. */
+        struct range rest = list->items[i];
+        for (; k < others->count && others->items[k].start <= rest.end; k++) {
+            if (others->items[k].start > rest.start)
+                range_list_add(&ret, arena, (struct range){rest.start, others->items[k].start - 1});
+            rest.start = MAX(rest.start, others->items[k].end + 1);
+            if (others->items[k].end > rest.end)
                 break; /* others->items[k] may also overlap the next range */
         }
 
-        if (left.start <= left.end)
-            range_list_add(&ret, arena, left);
+        if (rest.start <= rest.end)
+            range_list_add(&ret, arena, rest);
     }
     return ret;
 }
 
 /* Tells the reader to drop the seqs from start to end. Does nothing if the range is empty. */
-static void drop(struct changes_lookup *lookup, uint64_t start, uint64_t end)
+static void add_deleted_seqs(struct changes_lookup *lookup, uint64_t start, uint64_t end)
 {
     if (start > end)
         return;
@@ -110,6 +126,7 @@ static void drop(struct changes_lookup *lookup, uint64_t start, uint64_t end)
     lookup->bytes += sizeof(struct range);
 }
 
+/* Whether the answer for the current reader has reached its limit on bytes, edited messages or deleted ranges. */
 static bool is_full(const struct changes_lookup *lookup)
 {
     return lookup->bytes >= lookup->max_bytes || lookup->change->edited_count >= MSG_CHANGE_EDITS_MAX ||
@@ -122,11 +139,12 @@ static bool is_full(const struct changes_lookup *lookup)
  * Finds the last visible seq up to `to` that was stored at or before log index `index`; 0: none. The result is usually
  * near `to`, so it uses an exponential search from there.
  */
-static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, uint64_t *ret, struct why *why)
+static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t index, uint64_t *ret, struct why *why)
 {
     uint64_t low = MAX(view->first_seq, 1), high = MIN(to, view->last_seq), step = 0;
     *ret = 0;
     while (low <= high) {
+        /* Look `step` seqs below `high`, but never below the middle of the remaining interval. */
         uint64_t middle = high - MIN(step, (high - low) / 2);
         struct found_message message;
         enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
@@ -144,13 +162,14 @@ static enum err last_stored_by(struct view *view, uint64_t to, uint64_t index, u
     return OK;
 }
 
-/* Sets the seq of a position that has only a log index (msg_reader.is_by_index). */
-static enum err find_seq(struct changes_lookup *lookup, struct why *why)
+/* For a reader that knows only a log index (msg_reader.is_by_index): sets the seq of its position to the last
+ * message that was stored up to that index, or to the end of the deleted range that follows this message. */
+static enum err derive_seq_from_index(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     struct range deleted_range;
     bool is_deleted = false;
-    enum err err = last_stored_by(&lookup->view, MSG_SEQ_MAX, at->index, &at->seq, why);
+    enum err err = find_last_stored_by(&lookup->view, MSG_SEQ_MAX, at->index, &at->seq, why);
     if (err == OK) /* skip deleted seqs: the reader knows these deletes, or gets them in phase 1 */
         err = view_find_deleted_range(&lookup->view, at->seq + 1, &is_deleted, &deleted_range, why);
     if (is_deleted)
@@ -158,8 +177,9 @@ static enum err find_seq(struct changes_lookup *lookup, struct why *why)
     return err;
 }
 
-/* Sets *ret if the channel has certainly not changed since the reader's position. Needs only the channel row. */
-static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
+/* Sets *ret if the channel has certainly not changed since the reader's position. The view needs only its channel
+ * row, not its bounds. */
+static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
 {
     struct view *view = &lookup->view;
     const struct msg_position *at = &lookup->at;
@@ -182,7 +202,7 @@ static enum err is_unchanged(struct changes_lookup *lookup, bool *ret, struct wh
 /* ---- deletes ------------------------------------------------------------------------------------ */
 
 /* Reads lookup->state, unless an earlier call has done that. */
-static enum err need_state(struct changes_lookup *lookup, struct why *why)
+static enum err load_slot_state(struct changes_lookup *lookup, struct why *why)
 {
     if (lookup->has_state)
         return OK;
@@ -195,21 +215,22 @@ static enum err need_state(struct changes_lookup *lookup, struct why *why)
 
 /* Handles a channel that has used no seq. A channel with the same name may have been forgotten since the reader's
  * position. The reader must then drop all seqs that the forgotten channel had used. */
-static enum err drop_all(struct changes_lookup *lookup, struct why *why)
+static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     struct view *view = &lookup->view;
-    enum err err = need_state(lookup, why);
+    enum err err = load_slot_state(lookup, why);
     if (err != OK || lookup->state.forgotten <= at->index)
         return err;
 
-    struct msg reader = {.store = view->store, .snapshot = view->snapshot};
-    /* The last seq of the forgotten channel. at->seq is not enough: a client can also hold later messages, which it has
-     * sent itself. */
-    uint64_t base = 0;
-    err = forget_seq_base(&reader, view->slot, view->channel, lookup->state.name_key, 0, &base, why);
+    struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
+    /* Find the last seq of the forgotten channel. at->seq is not enough: a client can also hold later messages,
+     * which it has sent itself. */
+    uint64_t forgotten_last_seq = 0;
+    err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
+                          &forgotten_last_seq, why);
 
-    drop(lookup, 1, MAX(base, at->seq));
+    add_deleted_seqs(lookup, 1, MAX(forgotten_last_seq, at->seq));
     at->seq = 0;
     return err;
 }
@@ -218,7 +239,7 @@ static enum err drop_all(struct changes_lookup *lookup, struct why *why)
  * will reach a later entry that has edited or deleted the message. A seq after the reader's position is left out,
  * because the reader will get that message in `messages`. With `newest` it is added anyway, because `messages` may skip
  * it. */
-static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
+static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     struct view *view = &lookup->view;
     struct msg_change *change = lookup->change;
@@ -230,13 +251,13 @@ static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t 
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)
-        drop(lookup, seq, seq);
+        add_deleted_seqs(lookup, seq, seq);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
     /* A later edit up to through_index has its own record, and the message is sent for that one. */
     bool is_sent_later = row.edit.log_index != index && row.edit.log_index <= lookup->through_index;
-    lookup->bytes += is_sent_later ? message_bytes(&row) / SKIPPED_SHARE : message_bytes(&row);
+    lookup->bytes += is_sent_later ? message_bytes(&row) / UNSENT_EDIT_DIVISOR : message_bytes(&row);
     if (is_sent_later)
         return OK;
 
@@ -248,22 +269,25 @@ static enum err take_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t 
     return OK;
 }
 
-/* Handles an edit that the scan has found; `index` is its log index. An edit after scan_index is normally left out
- * here, and sent after the scan, from the delete log. But with through_index it is sent now. The reader may stop before
- * that delete record, and would then also miss any earlier edit of the message, because the scan finds only the last
- * one. */
-static enum err scan_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
+/* Handles an edited message that scan_deleted_and_edited has found; `index` is the log index of its last edit.
+ *
+ * An edit that was made after the scan began (scan_index) is normally left out here, because the delete log supplies
+ * it after the scan. But if the query has a through_index, the message is sent now. The reader may stop before the
+ * record of that edit, and would then also miss any earlier edit of the message, because the scan finds only the
+ * last one. */
+static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     const struct msg_position *at = &lookup->at;
     bool is_sent_after_scan = index > at->scan_index && lookup->query->through_index == 0;
     bool is_due = index > at->index && !is_sent_after_scan;
-    lookup->bytes += sizeof(struct range);
-    return is_due ? take_edit(lookup, seq, index) : OK;
+    lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
+    return is_due ? add_edited_message(lookup, seq, index) : OK;
 }
 
 /* Sends the deleted ranges and the edited messages of the channel in seq order, after scan_seq. This replaces the
- * delete log for a reader that is behind its floor. Sets `more` if the answer is full before the scan ends. */
-static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *why)
+ * delete log for a reader whose log index is below the floor. Sets `more` if the answer is full before the scan
+ * ends. */
+static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
@@ -274,7 +298,7 @@ static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *w
     if (at->scan_seq == 0)
         at->scan_index = view->applied.index;
 
-    struct store_iter *iter = rows_iter_deleted(view_rows(view), from, MSG_SEQ_MAX, false);
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), from, MSG_SEQ_MAX, /* descending */ false);
     struct store_iter *edits = NULL;
     if (view->row.edited_count > 0)
         edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, MAX(from, view->first_seq),
@@ -292,37 +316,38 @@ static enum err scan_deleted_ranges(struct changes_lookup *lookup, struct why *w
         bool range_is_next = has_deleted_range && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits));
         if (range_is_next) {
             const struct row_deleted *row = store_iter_deleted_row(iter);
-            drop(lookup, MAX(row->start, from), row->end);
+            add_deleted_seqs(lookup, MAX(row->start, from), row->end);
             at->scan_seq = row->end;
             has_deleted_range = store_iter_next(iter);
         } else {
             at->scan_seq = store_iter_seq(edits);
-            err = scan_edit(lookup, at->scan_seq, store_iter_edit(edits)->log_index);
+            err = add_scanned_edit(lookup, at->scan_seq, store_iter_edit(edits)->log_index);
             has_edit = store_iter_next(edits);
         }
     }
 
+    /* The scan is complete, so the reader has all deletes and edits up to the log index at which it began. */
     if (!lookup->change->more) {
         at->index = at->scan_index;
         at->scan_seq = 0;
     }
 
-    enum err of_deleted_ranges = store_iter_done(iter), of_edits = store_iter_done(edits);
+    enum err ranges_err = store_iter_done(iter), edits_err = store_iter_done(edits);
     if (err == OK)
-        err = of_deleted_ranges != OK ? of_deleted_ranges : of_edits;
+        err = ranges_err != OK ? ranges_err : edits_err;
     return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from, why);
 }
 
 /* Adds a delete to the answer: as a record if the query wants records, otherwise only its ranges. *capacity is that
  * of change->records. */
-static void take_record(struct changes_lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
+static void add_delete_record(struct changes_lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
 {
     struct msg_change *change = lookup->change;
-    bool is_kept = lookup->query->wants_records;
+    bool wants_record = lookup->query->wants_records;
     for (uint32_t i = 0; i < row->ranges_count; i++)
-        range_list_add(is_kept ? &lookup->recorded : &lookup->deleted, lookup->arena, row->ranges[i]);
+        range_list_add(wants_record ? &lookup->recorded : &lookup->deleted, lookup->arena, row->ranges[i]);
     lookup->bytes += row->ranges_count * sizeof(struct range);
-    if (!is_kept)
+    if (!wants_record)
         return;
 
     struct msg_delete_record *records = (struct msg_delete_record *)change->records;
@@ -355,45 +380,49 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
             break;
 
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
-            err = take_edit(lookup, row->ranges[0].start, row->log_index);
-        else if (!record_is_note(row))
-            take_record(lookup, row, &capacity);
+            err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
+        else if (!record_is_note(row)) /* a note has deleted nothing */
+            add_delete_record(lookup, row, &capacity);
         lookup->at.index = row->log_index;
     }
 
-    enum err done = store_iter_done(iter);
+    enum err iter_err = store_iter_done(iter);
     if (err != OK)
         return why_set(why, err, "cannot read an edited message of slot %u", view->slot);
-    return done == OK ? OK : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
+    return iter_err == OK ? OK : why_set(why, iter_err, "cannot read the delete log of slot %u", view->slot);
 }
 
-/* Whether the channel may have had a delete or an edit since the reader's position. */
-static bool has_deletes(const struct changes_lookup *lookup)
+/* Whether the channel may have had a delete or an edit since the reader's position. Each of them writes the channel
+ * row. */
+static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
 {
     const struct row_channel *row = &lookup->view.row;
     return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->at.index;
 }
 
 /* Adds the deletes that the delete log cannot supply: those below its floor, and those of a forgotten channel. */
-static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
+static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     if (view->last_seq == 0)
-        return drop_all(lookup, why);
-    if (!has_deletes(lookup))
+        return add_forgotten_seqs(lookup, why);
+    if (!may_have_deletes_or_edits(lookup))
         return OK;
 
-    /* A reader below the floor needs a scan. A complete scan raises its log index, so test has_deletes again. */
-    enum err err = need_state(lookup, why);
+    /* A reader below the floor needs a scan. A complete scan raises the reader's log index, so ask again afterwards
+     * whether deletes can be missing. */
+    enum err err = load_slot_state(lookup, why);
     if (err == OK && lookup->state.floor.index > lookup->at.index)
-        err = scan_deleted_ranges(lookup, why);
-    if (err != OK || lookup->change->more || !has_deletes(lookup))
+        err = scan_deleted_and_edited(lookup, why);
+    if (err != OK || lookup->change->more || !may_have_deletes_or_edits(lookup))
         return err;
 
+    /* Some channel of the slot may have been forgotten since the reader's position. If it had this name, all its
+     * seqs lie before this channel's first visible message, so the reader must drop those. */
     if (lookup->state.floor.index > lookup->at.index)
         lookup->change->more = true; /* the floor has passed scan_index during the scan: scan again */
     else if (lookup->state.forgotten > lookup->at.index)
-        drop(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
+        add_deleted_seqs(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
     return OK;
 }
 
@@ -402,10 +431,13 @@ static enum err drop_unrecorded(struct changes_lookup *lookup, struct why *why)
 static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
-    if (has_deletes(lookup)) /* each delete and edit writes the channel row, so that row's log index is a bound */
+
+    /* Note the newest entry that this answer can show, so that no replica that lacks the entry continues with this
+     * reader. Each delete and edit writes the channel row, so that row's log index is an upper bound. */
+    if (may_have_deletes_or_edits(lookup))
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
-    enum err err = drop_unrecorded(lookup, why);
+    enum err err = add_unrecorded_deletes(lookup, why);
     if (lookup->change->more) {
         lookup->change->start = *at;
         return err;
@@ -414,7 +446,7 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
     /* No scan is in progress, and the delete log has the rest. */
     at->scan_seq = 0;
     lookup->change->start = *at;
-    if (err == OK && has_deletes(lookup))
+    if (err == OK && may_have_deletes_or_edits(lookup))
         err = read_records(lookup, why);
     if (!lookup->change->more)
         at->index = MAX(at->index, lookup->through_index);
@@ -423,7 +455,7 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
-/* Reads a page after the position, up to seq `to`. */
+/* Adds the next page of messages after the reader's position, up to seq `to`, and moves the position past them. */
 static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why *why)
 {
     struct msg_change *change = lookup->change;
@@ -445,7 +477,7 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
         return err;
 
     for (uint32_t i = 0; i < page.deleted_count; i++)
-        drop(lookup, page.deleted[i].start, page.deleted[i].end);
+        add_deleted_seqs(lookup, page.deleted[i].start, page.deleted[i].end);
     for (uint32_t i = 0; i < page.messages_count; i++)
         lookup->bytes += message_bytes(&(struct row_message){.body = page.messages[i].body});
 
@@ -456,7 +488,8 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
     return OK;
 }
 
-/* For `newest`: moves the position past all messages except the newest `limit`, and reports them in `gap`. */
+/* For a query with `newest`: moves the position past all messages except the newest `limit`, and reports the seqs
+ * that are left out in change->gap. */
 static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -480,7 +513,7 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
     uint64_t to = view->last_seq;
     enum err err = OK;
     if (lookup->through_index < view->applied.index)
-        err = last_stored_by(view, to, lookup->through_index, &to, why);
+        err = find_last_stored_by(view, to, lookup->through_index, &to, why);
     if (err == OK && lookup->query->newest)
         err = leave_gap(lookup, why);
     return err == OK ? read_page(lookup, to, why) : err;
@@ -489,7 +522,7 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 /* ---- one reader --------------------------------------------------------------------------------- */
 
 /* Removes from `edited` the messages that are also in `messages`. That can happen only with `newest`. */
-static void drop_edits_of_messages(struct changes_lookup *lookup)
+static void remove_duplicate_edits(struct changes_lookup *lookup)
 {
     struct msg_change *change = lookup->change;
     uint32_t kept = 0;
@@ -504,7 +537,7 @@ static void drop_edits_of_messages(struct changes_lookup *lookup)
 }
 
 /* Clears the fields of a position that have no effect, so that its encoded form is short. */
-static void tidy(struct msg_position *position)
+static void clear_unused_fields(struct msg_position *position)
 {
     if (position->scan_seq == 0)
         position->scan_index = 0;
@@ -513,7 +546,7 @@ static void tidy(struct msg_position *position)
 }
 
 /* Completes the answer for one reader: its ranges, its positions and the count of unread messages. */
-static enum err finish(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
+static enum err finish_answer(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = lookup->change;
     struct msg_position *at = &lookup->at;
@@ -524,9 +557,9 @@ static enum err finish(struct changes_lookup *lookup, const struct msg_reader *r
     if (lookup->recorded.count > 0)
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->recorded, lookup->arena);
 
-    tidy(&change->start);
-    tidy(at);
-    drop_edits_of_messages(lookup);
+    clear_unused_fields(&change->start);
+    clear_unused_fields(at);
+    remove_duplicate_edits(lookup);
     change->next = *at;
 
     bool is_new_reader = reader->position.history != at->history;
@@ -547,19 +580,21 @@ static enum err finish(struct changes_lookup *lookup, const struct msg_reader *r
                             &lookup->bytes, why);
 }
 
+/* Runs both phases for a reader whose channel may have changed. The view must be at that channel. */
 static enum err read_changes(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     enum err err = view_load_bounds(&lookup->view, why);
     if (err == OK && reader->is_by_index && reader->position.history != 0)
-        err = find_seq(lookup, why);
+        err = derive_seq_from_index(lookup, why);
 
     if (err == OK)
         err = read_deletes(lookup, why);
     if (err == OK && !lookup->change->more)
         err = read_messages(lookup, why);
-    return err == OK ? finish(lookup, reader, why) : err;
+    return err == OK ? finish_answer(lookup, reader, why) : err;
 }
 
+/* Fills *ret with the changes for one reader of the query. */
 static enum err answer_reader(struct changes_lookup *lookup, const struct msg_reader *reader, struct msg_change *ret,
                               struct why *why)
 {
@@ -588,14 +623,14 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         return OK;
 
     /* If the channel has not changed, only the log index of the position advances. */
-    bool is_same = false;
+    bool is_unchanged = false;
     enum err err = view_move(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
-        err = is_unchanged(lookup, &is_same, why);
-    if (is_same) {
+        err = check_unchanged(lookup, &is_unchanged, why);
+    if (is_unchanged) {
         ret->next = (struct msg_position){history, MAX(given->index, lookup->through_index), .seq = given->seq,
                                           .seen_index = given->seen_index};
-        tidy(&ret->next);
+        clear_unused_fields(&ret->next);
         ret->start = ret->next;
         return OK;
     }
@@ -634,9 +669,10 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
 
 struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
 {
-    /* `start` has no seen_index if its own index is as high. */
+    /* The reader may already hold edits from the whole answer, so its position needs the answer's seen_index. In
+     * change->start that field is cleared if `index` is at least as high, so take the higher of the two fields. */
     if (given.history != 0)
         given.seen_index = MAX(change->start.seen_index, change->start.index);
-    tidy(&given);
+    clear_unused_fields(&given);
     return given;
 }

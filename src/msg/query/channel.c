@@ -1,9 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queries about one channel, the channels of a slot, and a slot as a whole. */
+/*
+ * Queries about one channel, the channels of a slot, and a slot as a whole.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its applied index is the number of the last Raft log entry that this replica has
+ *   applied.
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
+ * - A legal hold forbids all deletes in the channels that it covers.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ */
 #include "msg/query/view.h"
 
-/* Fills *ret from a view whose bounds are loaded. */
-static enum err describe(const struct view *view, struct arena *arena, struct msg_channel *ret, struct why *why)
+/* Fills *ret with the counters, the settings and the legal hold of the view's channel. The bounds must be loaded. */
+static enum err describe_channel(const struct view *view, struct arena *arena, struct msg_channel *ret, struct why *why)
 {
     struct holds holds;
     enum err err = view_read_holds(view, arena, &holds, why);
@@ -20,7 +33,7 @@ enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *
     if (err != OK)
         return err;
 
-    err = describe(&view, arena, ret, why);
+    err = describe_channel(&view, arena, ret, why);
     view_close(&view);
     return err;
 }
@@ -35,7 +48,7 @@ enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct
 
     err = view_load_readable(&view, why);
     if (err == OK)
-        err = describe(&view, arena, ret, why);
+        err = describe_channel(&view, arena, ret, why);
     view_close(&view);
     return err;
 }
@@ -45,6 +58,7 @@ static uint32_t list_limit(uint32_t limit)
     return limit == 0 || limit > MSG_LIST_MAX ? MSG_LIST_MAX : limit;
 }
 
+/* Fills *ret with one page of the channels that match the query. Moves the view to each of them in turn. */
 static enum err collect_channels(struct view *view, const struct msg_channels_query *query, struct arena *arena,
                                  struct msg_channels *ret, struct why *why)
 {
@@ -75,11 +89,11 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         }
     }
 
-    enum err done = store_iter_done(iter);
+    enum err iter_err = store_iter_done(iter);
     if (err != OK)
         return err;
-    if (done != OK)
-        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    if (iter_err != OK)
+        return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
 
     *ret = (struct msg_channels){.channels = channels, .count = count, .more = more};
     return OK;
@@ -106,37 +120,39 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
 {
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct row_applied applied;
-    struct slot_state row;
+    struct slot_state state;
     enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
     if (err != OK)
         why_set(why, err, "cannot read the applied index of slot %u", slot);
     else
-        err = slot_read_state(msg->store, snapshot, slot, &row, why);
+        err = slot_read_state(msg->store, snapshot, slot, &state, why);
     store_snapshot_free(msg->store, snapshot);
     if (err != OK)
         return err;
 
     uint64_t dedup_rows = 0;
-    for (uint32_t i = 0; i < row.generations_count; i++)
-        dedup_rows += row.generations[i].rows;
+    for (uint32_t i = 0; i < state.generations_count; i++)
+        dedup_rows += state.generations[i].rows;
 
     *ret = (struct msg_slot_state){
         .slot = slot,
         .applied_index = applied.index,
         .applied_term = applied.term,
         .digest = applied.digest,
-        .floor = row.floor.index,
-        .requested_floor = row.floor.requested,
-        .above_floor_count = row.delete_records - row.floor.kept_count,
-        .erase = row.erase,
-        .proven = row.proven,
-        .seq_base = row.seq_base,
-        .forgotten = row.forgotten,
-        .delete_log_count = row.delete_records,
-        .channels_count = row.channels,
+        .floor = state.floor.index,
+        .requested_floor = state.floor.requested,
+        .above_floor_count = state.delete_records - state.floor.kept_count,
+        .erase = state.erase,
+        .proven = state.proven,
+        .seq_base = state.seq_base,
+        .forgotten = state.forgotten,
+        .delete_log_count = state.delete_records,
+        .channels_count = state.channels,
         .dedup_rows = dedup_rows,
-        .dedup_generations = row.has_generations_row ? row.generations_count : 0,
-        .dedup_started_ms = row.generations[row.generations_count - 1].started_ms,
+
+        /* A slot always has at least one generation. Without a stored row, it is one that no command has started. */
+        .dedup_generations = state.has_generations_row ? state.generations_count : 0,
+        .dedup_started_ms = state.generations[state.generations_count - 1].started_ms,
     };
     return OK;
 }

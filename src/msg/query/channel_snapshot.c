@@ -5,6 +5,20 @@
  *
  * Opening a view reads only the channel row and the last message. The channel's counts and bytes are computed from the
  * running totals in these two rows.
+ *
+ * Terms:
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A message is visible if it is not deleted.
+ * - The bounds of a view are first_seq (the first visible seq; 0: none), last_seq, last_timestamp_ms and totals.
+ * - The channel row has the channel's counts. A send does not write it, so messages can follow its last_seq. Its
+ *   first_deleted_end is the end of the deleted range that begins at seq 1.
+ * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
+ *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
+ *   ranges.
+ * - A head is the state of a channel in the cache of the thread that applies the Raft log.
+ * - A legal hold forbids all deletes in the channels that it covers.
  */
 
 #include "msg/apply/expiry.h"
@@ -29,7 +43,8 @@ static void set_bounds(struct view *view, struct found_message last)
 {
     const struct row_channel *row = &view->row;
     if (last.seq <= row->last_seq)
-        last = (struct found_message){row->last_seq, 0, row->last_timestamp_ms, row->totals_at_last};
+        last = (struct found_message){
+            .seq = row->last_seq, .timestamp_ms = row->last_timestamp_ms, .totals = row->totals_at_last};
 
     view->last_seq = last.seq;
     view->last_timestamp_ms = last.timestamp_ms;
@@ -84,7 +99,7 @@ enum err view_move(struct view *view, struct channel channel, struct why *why)
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
-        return view_fault(view, err, "the channel row", 0, why);
+        return view_fault(view, err, "the channel row", /* seq */ 0, why);
 
     view->exists = true;
     return OK;
@@ -129,6 +144,7 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
+    /* head_copy requires that the epoch of the cache is read before the snapshot is taken. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -178,10 +194,10 @@ enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_foun
     return err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a deleted range", seq, why);
 }
 
-/* Adds the number of deleted seqs in range to *sum. */
-static enum err add_deleted(struct view *view, struct range range, uint64_t *sum, uint64_t *steps, struct why *why)
+/* Adds the number of deleted seqs in range to *sum, and the number of deleted ranges that it reads to *steps. */
+static enum err sum_deleted_seqs(struct view *view, struct range range, uint64_t *sum, uint64_t *steps, struct why *why)
 {
-    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     for (; store_iter_next(iter); ++*steps)
         *sum += range_overlap(range, (struct range){store_iter_seq(iter), store_iter_deleted_row(iter)->end});
     enum err err = store_iter_done(iter);
@@ -200,11 +216,11 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     uint64_t inside = range.end - range.start + 1, outside = view->last_seq - view->first_seq + 1 - inside;
     enum err err;
     if (inside <= outside) {
-        err = add_deleted(view, range, &deleted, steps, why);
+        err = sum_deleted_seqs(view, range, &deleted, steps, why);
     } else {
-        err = add_deleted(view, (struct range){view->first_seq, range.start - 1}, &deleted, steps, why);
+        err = sum_deleted_seqs(view, (struct range){view->first_seq, range.start - 1}, &deleted, steps, why);
         if (err == OK)
-            err = add_deleted(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
+            err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
 
         /* So far, `deleted` counts the seqs outside the range. Subtract that from all deleted seqs above first_seq. */
         deleted = view->row.deleted_count - view->row.first_deleted_end - deleted;
@@ -214,13 +230,14 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     return err;
 }
 
-/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges for the seqs from `start` on. A message lies
- * between any two deleted ranges, so n seqs have at most n / 2 + 1 of them. */
+/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges for the seqs from `start` on. It reads
+ * those on the shorter side of `start`. Their number is at most the number of deleted seqs. And n seqs have at most
+ * n / 2 + 1 of them, because a message lies between any two deleted ranges. */
 static bool is_cheap_to_count(const struct view *view, uint64_t start)
 {
     if (view->first_seq == 0 || start <= view->first_seq || start > view->last_seq)
         return true;
-    uint64_t deleted = view->row.deleted_count - view->row.first_deleted_end;
+    uint64_t deleted = view->row.deleted_count - view->row.first_deleted_end; /* the deleted seqs above first_seq */
     uint64_t shorter_side = MIN(start - view->first_seq, view->last_seq - start);
     return MIN(deleted, shorter_side / 2) <= MSG_UNREAD_EXACT;
 }
@@ -235,20 +252,20 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
 
     /* Count up to the deleted range at which the limit is reached. At least one message lies between two deleted
      * ranges, so a count that stops early is at least MSG_UNREAD_EXACT. */
-    uint64_t deleted = 0, walked = 0;
-    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, false);
+    uint64_t deleted = 0, ranges_read = 0;
+    struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
         struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
         deleted += range_overlap(range, found);
-        walked++;
-        if (walked > MSG_UNREAD_EXACT && found.end < range.end) {
+        ranges_read++;
+        if (ranges_read > MSG_UNREAD_EXACT && found.end < range.end) {
             *ret_is_lower_bound = true;
             range.end = found.end;
             break;
         }
     }
 
-    *steps += walked;
+    *steps += ranges_read;
     *ret = range.end - range.start + 1 - deleted;
     enum err err = store_iter_done(iter);
     return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
@@ -286,20 +303,22 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
 
 enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why)
 {
-    /* Walk down over the deleted ranges. All seqs between two of them are messages, so no message is read. */
-    uint64_t high = view->last_seq, left = number;
-    struct store_iter *iter = rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, true);
+    /* Walk down over the deleted ranges. All seqs between two of them are messages, so no message is read. The
+     * wanted message is the `remaining`-th visible one, counting down from seq `high`. */
+    uint64_t high = view->last_seq, remaining = number;
+    struct store_iter *iter =
+        rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, /* descending */ true);
     while (store_iter_next(iter)) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
         uint64_t visible = high - deleted_range->end;
-        if (visible >= left)
+        if (visible >= remaining)
             break;
-        left -= visible;
+        remaining -= visible;
         high = deleted_range->start - 1;
     }
 
     enum err err = store_iter_done(iter);
-    *ret_seq = high - left + 1;
+    *ret_seq = high - remaining + 1;
     return err == OK ? OK : view_fault(view, err, "deleted ranges", high, why);
 }
 
@@ -314,6 +333,8 @@ enum err view_read_holds(const struct view *view, struct arena *arena, struct ho
 void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret)
 {
     const struct hold *hold = holds_covering(holds, view->channel);
+
+    /* The row's deleted_count includes the skipped seqs, which the answer reports separately. */
     *ret = (struct msg_channel){
         .channel = {view->channel.type, arena_copy(arena, view->channel.id)},
         .slot = view->slot,
@@ -347,7 +368,7 @@ void message_copy(struct arena *arena, uint64_t seq, const struct row_message *r
 
 uint64_t message_bytes(const struct row_message *row)
 {
-    enum { OVERHEAD_BYTES = 64 };
+    enum { OVERHEAD_BYTES = 64 }; /* for what is not in the body, such as the seq, the id and the timestamp */
     return fields_len(message_fields(&row->body)) + OVERHEAD_BYTES;
 }
 

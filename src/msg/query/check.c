@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* msg_recompute: the consistency check of a replica. It reads all rows of a slot in one snapshot.
+/*
+ * msg_recompute: the consistency check of a replica. It reads all rows of a slot in one snapshot.
  *
  * It recomputes the digest, the sum of the hashes of all rows that belong to the replicated state. Reading a
  * row checks its CRC. It also checks each channel from seq 1 on:
@@ -12,7 +13,25 @@
  *   - the sender of each message has a row for the channel in the index of users.
  *
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
- * the check continues, so that the caller gets both the digest and the first inconsistency. */
+ * the check continues, so that the caller gets both the digest and the first inconsistency.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
+ *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ * - A walk is the pass over the messages and deleted ranges of one channel, in seq order.
+ * - A user row says that a user has written in a channel. These rows form the index of users.
+ * - The ttl index lists the messages that have a time to live, by the time at which they expire.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ * - A job deletes messages in many channels. A proof is a row that says when all nodes had removed deleted messages
+ *   from their files.
+ * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
+ */
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
 #include "store/jobs.h"
@@ -24,7 +43,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { CHECK_USERS = 1024 };
+enum { USER_CACHE_SIZE = 1024 };
 
 /* The state of the check of one slot. */
 struct row_check {
@@ -37,11 +56,14 @@ struct row_check {
     msg_on_check_progress *on_progress; /* may be NULL */
     void *arg;
     uint64_t bytes, reported_bytes;
-    uint64_t edited;             /* messages with an edit */
-    uint64_t delete_blocks;      /* the number of rows that the index from seqs to delete records must have */
-    uint64_t users[CHECK_USERS]; /* cache: hashes of the (channel, user) pairs that were found in the index of users */
+    uint64_t edited;        /* messages with an edit */
+    uint64_t delete_blocks; /* the number of rows that the index from seqs to delete records must have */
+    /* cache: hashes of the (channel, user) pairs that were found in the index of users */
+    uint64_t users[USER_CACHE_SIZE];
 };
 
+/* The check reports its progress after every PROGRESS_BYTES. Each row counts ROW_OVERHEAD_BYTES more than its
+ * contents. */
 enum { PROGRESS_BYTES = 256 * 1024, ROW_OVERHEAD_BYTES = 100 };
 
 /* The state of the check of one channel, which visits its messages and deleted ranges in seq order. */
@@ -56,9 +78,9 @@ struct channel_check_walk {
     uint64_t next_seq; /* the seq that must follow */
     struct totals totals;
     uint64_t last_timestamp_ms, last_message_id;
-    uint64_t deleted_count, deleted_bytes, previous_end;
+    uint64_t deleted_count, deleted_bytes, previous_range_end;
     /* the deleted ranges that the channel row should cache; only row_channel_note_deleted_range sets its fields */
-    struct row_channel noted;
+    struct row_channel expected_cache;
     struct store_iter *edits; /* owned; NULL: no message had an edit so far */
     uint64_t edited_count;
     bool has_reached_row; /* the walk has reached last_seq of the channel row */
@@ -84,13 +106,14 @@ static void PRINTF_LIKE(3, 4)
              channel.type, id_len, id_len == 0 ? "" : (const char *)channel.id.data, text);
 }
 
-static void add_hash(struct row_check *check, struct hash128 hash)
+static void add_to_digest(struct row_check *check, struct hash128 hash)
 {
     check->ret->recomputed = hash128_add(check->ret->recomputed, hash);
 }
 
-/* Counts a row of about len bytes. Calls on_progress, which may wait or end the check. */
-static enum err count_bytes(struct row_check *check, size_t len, struct why *why)
+/* Counts a row with len bytes of contents as read. After every PROGRESS_BYTES, calls on_progress, which may wait or
+ * end the check. */
+static enum err report_progress(struct row_check *check, size_t len, struct why *why)
 {
     check->bytes += len + ROW_OVERHEAD_BYTES;
     if (check->on_progress == NULL || check->bytes - check->reported_bytes < PROGRESS_BYTES)
@@ -107,18 +130,19 @@ static bool totals_is_equal(struct totals a, struct totals b)
     return a.bytes == b.bytes && hash128_is_equal(a.digest, b.digest);
 }
 
-static enum err fault(const struct row_check *check, enum err err, const char *what, struct why *why)
+static enum err read_error(const struct row_check *check, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of slot %u", what, check->slot);
 }
 
-/* Returns the result of a loop over rows: `err` of its body if that is an error, otherwise `done` of its iterator. */
-static enum err first_error(const struct row_check *check, enum err err, enum err done, const char *what,
+/* Returns the result of a loop over rows: the error of its body (err) if there is one, otherwise that of its
+ * iterator (iter_err). `what` names the rows in the text of the iterator's error. */
+static enum err loop_result(const struct row_check *check, enum err err, enum err iter_err, const char *what,
                             struct why *why)
 {
     if (err != OK)
         return err;
-    return done == OK ? OK : fault(check, done, what, why);
+    return iter_err == OK ? OK : read_error(check, iter_err, what, why);
 }
 
 /* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
@@ -131,7 +155,7 @@ static void check_row_totals(struct row_check *check, struct channel_check_walk 
         report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
 }
 
-static void load_deleted_range(struct channel_check_walk *walk)
+static void next_deleted_range(struct channel_check_walk *walk)
 {
     walk->has_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
     if (walk->has_deleted_range)
@@ -154,7 +178,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
         report_inconsistency(check, walk->channel, "rows without a channel row");
         walk->row = (struct row_channel){0};
     } else if (err != OK) {
-        return fault(check, err, "channels", why);
+        return read_error(check, err, "channels", why);
     }
     walk->exists = err == OK;
 
@@ -163,9 +187,9 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped);
     walk->row.retention = walk->row.skipped = BYTES_NONE; /* they point into check->value, which is reused */
 
-    walk->deleted_ranges =
-        store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX, false);
-    load_deleted_range(walk);
+    walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
+                                              /* descending */ false);
+    next_deleted_range(walk);
     check_row_totals(check, walk);
     return OK;
 }
@@ -180,22 +204,22 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     } else if (deleted_range->start > walk->next_seq) {
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to deleted range %" PRIu64, walk->next_seq,
                              deleted_range->start);
-    } else if (deleted_range->start > 1 && deleted_range->start == walk->previous_end + 1) {
+    } else if (deleted_range->start > 1 && deleted_range->start == walk->previous_range_end + 1) {
         report_inconsistency(check, walk->channel, "deleted range %" PRIu64 " touches the one before",
                              deleted_range->start);
     }
     if (!totals_is_equal(deleted_range->before_start, walk->totals))
         report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
 
-    row_channel_note_deleted_range(&walk->noted, deleted_range);
+    row_channel_note_deleted_range(&walk->expected_cache, deleted_range);
     walk->deleted_count += deleted_range->end - deleted_range->start + 1;
     walk->deleted_bytes += deleted_range->at_end.bytes - deleted_range->before_start.bytes;
     walk->totals = deleted_range->at_end;
-    walk->previous_end = deleted_range->end;
+    walk->previous_range_end = deleted_range->end;
     walk->next_seq = deleted_range->end + 1;
 
     check_row_totals(check, walk);
-    load_deleted_range(walk);
+    next_deleted_range(walk);
 }
 
 /* Moves to the next row of the index of edited messages, and returns whether it describes this edit. */
@@ -277,9 +301,11 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
                              walk->deleted_count, walk->row.deleted_count);
     }
 
-    struct range stored = walk->row.longest_deleted, found = walk->noted.longest_deleted;
+    /* The channel row has copies of the first and of the longest deleted range. They must be those that the walk has
+     * found. */
+    struct range stored = walk->row.longest_deleted, found = walk->expected_cache.longest_deleted;
     bool has_same_longest = found.start == stored.start && found.end == stored.end;
-    if (walk->noted.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
+    if (walk->expected_cache.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
         report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
 
     if (walk->row.log_index > check->applied.index)
@@ -289,35 +315,36 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
                              walk->edited_count, walk->row.edited_count);
     }
 
-    enum err err = store_iter_done(walk->deleted_ranges), of_edits = store_iter_done(walk->edits);
+    enum err err = store_iter_done(walk->deleted_ranges), edits_err = store_iter_done(walk->edits);
     walk->deleted_ranges = walk->edits = NULL;
-    if (of_edits != OK)
-        return fault(check, of_edits, "index of edited messages", why);
-    return err == OK ? OK : fault(check, err, "deleted ranges", why);
+    if (edits_err != OK)
+        return read_error(check, edits_err, "index of edited messages", why);
+    return err == OK ? OK : read_error(check, err, "deleted ranges", why);
 }
 
 /* Checks that the index of users has a valid row for the sender of message `seq`. */
-static enum err check_user(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
-                           struct why *why)
+static enum err check_sender_row(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
+                                 struct why *why)
 {
     if (from_uid.len == 0)
         return OK;
 
-    /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones. */
+    /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones.
+     * check->users remembers the pairs of channel and user that were checked lately. */
     uint64_t hash = hash64_of(from_uid, hash64_of(channel.id, channel.type));
-    if (check->users[hash % CHECK_USERS] == hash)
+    if (check->users[hash % USER_CACHE_SIZE] == hash)
         return OK;
 
     struct row_user_channel row = {0};
     enum err err = store_get_user_channel(check->store, check->snapshot, check->slot, from_uid, channel, &row);
     if (err != OK && err != ERR_NOT_FOUND)
-        return fault(check, err, "users", why);
+        return read_error(check, err, "users", why);
 
     if (err == ERR_NOT_FOUND || row.first_seq > seq)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
     else if (row.is_idle)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " is marked as idle", seq);
-    check->users[hash % CHECK_USERS] = hash;
+    check->users[hash % USER_CACHE_SIZE] = hash;
     return OK;
 }
 
@@ -328,7 +355,7 @@ static enum err check_ttl(struct row_check *check, struct channel channel, uint6
     enum err err = store_find_ttl(check->store, check->snapshot, check->slot, channel, seq, row);
     if (err == ERR_NOT_FOUND)
         report_inconsistency(check, channel, "message %" PRIu64 " is not in the index of ttls", seq);
-    return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "index of ttls", why);
+    return err == OK || err == ERR_NOT_FOUND ? OK : read_error(check, err, "index of ttls", why);
 }
 
 /* The state of check_ttls. A visitor can only stop the visit, so it leaves its error here. */
@@ -338,11 +365,12 @@ struct ttl_scan {
     struct why *why;
 };
 
-static bool pass_ttl(void *arg, const struct row_ttl *row)
+/* The visitor of check_ttls. The store has verified the row by reading it, so this only reports the progress. */
+static bool count_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_scan *scan = arg;
     (void)row;
-    scan->err = count_bytes(scan->check, 0, scan->why);
+    scan->err = report_progress(scan->check, /* len */ 0, scan->why);
     return scan->err == OK;
 }
 
@@ -350,8 +378,9 @@ static bool pass_ttl(void *arg, const struct row_ttl *row)
 static enum err check_ttls(struct row_check *check, struct why *why)
 {
     struct ttl_scan scan = {.check = check, .why = why};
-    enum err done = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, &scan);
-    return first_error(check, scan.err, done, "index of ttls", why);
+    enum err iter_err = store_visit_ttls(check->store, check->snapshot, check->slot, /* channel */ NULL,
+                                         /* from_ms */ 0, count_ttl_row, &scan);
+    return loop_result(check, scan.err, iter_err, "index of ttls", why);
 }
 
 /* Checks all messages of the slot, channel by channel, and adds them to the digest. */
@@ -380,28 +409,29 @@ static enum err check_messages(struct row_check *check, struct why *why)
 
         const struct row_message *row = store_iter_message(iter);
         struct hash128 hash = row_message_hash(check->slot, walk.channel, store_iter_seq(iter), row);
-        add_hash(check, hash);
+        add_to_digest(check, hash);
         check->ret->messages++;
         walk_message(check, &walk, store_iter_seq(iter), row, hash);
 
-        err = check_user(check, walk.channel, store_iter_seq(iter), row->body.from_uid, why);
+        err = check_sender_row(check, walk.channel, store_iter_seq(iter), row->body.from_uid, why);
         if (err == OK && row->body.expire_s != 0)
             err = check_ttl(check, walk.channel, store_iter_seq(iter), row, why);
         if (err == OK)
-            err = count_bytes(check, row->body.payload.len, why);
+            err = report_progress(check, row->body.payload.len, why);
     }
 
     if (is_walking) {
-        enum err ended = end_walk(check, &walk, why);
+        enum err end_err = end_walk(check, &walk, why);
         if (err == OK)
-            err = ended;
+            err = end_err;
     }
-    enum err done = store_iter_done(iter);
-    return first_error(check, err, done, "messages", why);
+    enum err iter_err = store_iter_done(iter);
+    return loop_result(check, err, iter_err, "messages", why);
 }
 
-/* Checks a channel without message rows. */
-static enum err check_empty_channel(struct row_check *check, struct channel channel, struct why *why)
+/* Runs the walk for a channel that has no message row. check_messages finds channels by their messages, and so has
+ * missed it. */
+static enum err walk_channel_if_empty(struct row_check *check, struct channel channel, struct why *why)
 {
     uint64_t seq;
     struct row_message row;
@@ -410,103 +440,108 @@ static enum err check_empty_channel(struct row_check *check, struct channel chan
     if (err == OK)
         return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)
-        return fault(check, err, "messages", why);
+        return read_error(check, err, "messages", why);
 
     struct channel_check_walk walk;
     err = begin_walk(check, &walk, channel, why);
     return err == OK ? end_walk(check, &walk, why) : err;
 }
 
+/* Adds the channel rows to the digest, and checks the channels that have no messages. */
 static enum err check_channels(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter = store_iter_channels(check->store, check->snapshot, check->slot, CHANNEL_TYPE_ANY,
-                                                  BYTES_NONE, (struct channel){0});
+                                                  BYTES_NONE, /* after */ (struct channel){0});
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
-        add_hash(check, row_channel_hash(check->slot, channel, store_iter_channel_row(iter)));
+        add_to_digest(check, row_channel_hash(check->slot, channel, store_iter_channel_row(iter)));
         check->ret->channels++;
-        err = check_empty_channel(check, channel, why);
+        err = walk_channel_if_empty(check, channel, why);
         if (err == OK)
-            err = count_bytes(check, 0, why);
+            err = report_progress(check, /* len */ 0, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return first_error(check, err, done, "channels", why);
+    enum err iter_err = store_iter_done(iter);
+    return loop_result(check, err, iter_err, "channels", why);
 }
 
+/* Checks that the channel of a deleted range has a channel row. */
 static enum err check_has_channel(struct row_check *check, struct channel channel, struct why *why)
 {
     struct row_channel row;
     enum err err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
     if (err == ERR_NOT_FOUND)
         report_inconsistency(check, channel, "a deleted range without a channel row");
-    return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "channels", why);
+    return err == OK || err == ERR_NOT_FOUND ? OK : read_error(check, err, "channels", why);
 }
 
-/* Adds all deleted ranges to the digest, and checks that each has a channel row. The walks have checked the rest. */
+/* Adds all deleted ranges to the digest, and checks that each has a channel row. The walks have checked their seqs
+ * and totals. */
 static enum err check_deleted_ranges(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter = store_iter_slot_deleted(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
-        add_hash(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
+        add_to_digest(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
 
-        /* A pseudonym stands for a forgotten channel, which has a deleted range but no channel row. */
+        /* A channel that was forgotten (removed together with its name) leaves a deleted range under a pseudonym, a
+         * hash of the name. It has no channel row. */
         if (!channel_is_pseudonym(channel)) {
             check->ret->deleted_ranges++;
             err = check_has_channel(check, channel, why);
         }
         if (err == OK)
-            err = count_bytes(check, 0, why);
+            err = report_progress(check, /* len */ 0, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return first_error(check, err, done, "deleted ranges", why);
+    enum err iter_err = store_iter_done(iter);
+    return loop_result(check, err, iter_err, "deleted ranges", why);
 }
 
 /* Checks that an index has the expected number of rows, because the digest does not cover indexes. Reading the whole
- * index also finds damaged blocks that contain only removed rows. Closes iter. */
-static enum err check_index(struct row_check *check, struct store_iter *iter, uint64_t rows, const char *name,
+ * index also finds damaged blocks of the store's files that contain only removed rows. Closes iter. */
+static enum err check_index(struct row_check *check, struct store_iter *iter, uint64_t expected_rows, const char *name,
                             struct why *why)
 {
     enum err err = OK;
     uint64_t count = 0;
     while (err == OK && store_iter_next(iter)) {
         count++;
-        err = count_bytes(check, 0, why);
+        err = report_progress(check, /* len */ 0, why);
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done == OK && count != rows)
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err == OK && count != expected_rows)
         report_inconsistency(check, (struct channel){0}, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
-                             rows);
-    return first_error(check, err, done, name, why);
+                             expected_rows);
+    return loop_result(check, err, iter_err, name, why);
 }
 
 /* Adds the delete records to the digest, and checks them against the floor and the applied index. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    uint64_t kept_count = 0;
+    uint64_t kept_count = 0; /* records at or below the floor: those of requested deletes are kept longer */
     enum err err = OK;
-    struct store_iter *iter = store_iter_delete_log(check->store, check->snapshot, check->slot, NULL, 0, UINT64_MAX);
+    struct store_iter *iter =
+        store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL, 0, UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        add_hash(check, row_delete_record_hash(check->slot, record));
+        add_to_digest(check, row_delete_record_hash(check->slot, record));
         check->ret->delete_records++;
         kept_count += record->log_index <= state->floor.index;
         check->delete_blocks += store_count_delete_blocks(record);
 
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
-        err = count_bytes(check, record->ranges_count * sizeof(*record->ranges), why);
+        err = report_progress(check, record->ranges_count * sizeof(*record->ranges), why);
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done == OK && kept_count != state->floor.kept_count)
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err == OK && kept_count != state->floor.kept_count)
         report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records below the floor", kept_count);
-    return first_error(check, err, done, "delete log", why);
+    return loop_result(check, err, iter_err, "delete log", why);
 }
 
 /* Adds the dedup rows to the digest. found[i] gets the count and the hash of the rows in state->generations[i]. */
@@ -521,7 +556,7 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
         struct channel channel = store_iter_channel(iter);
         struct hash128 hash = row_dedup_hash(check->slot, generation, channel, id, row);
-        add_hash(check, hash);
+        add_to_digest(check, hash);
         check->ret->dedup_rows++;
 
         uint32_t i = 0;
@@ -534,11 +569,11 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
 
         found[i].rows++;
         found[i].digest = hash128_add(found[i].digest, hash);
-        err = count_bytes(check, sizeof(id), why);
+        err = report_progress(check, sizeof(id), why);
     }
 
-    enum err done = store_iter_done(iter);
-    return first_error(check, err, done, "dedup rows", why);
+    enum err iter_err = store_iter_done(iter);
+    return loop_result(check, err, iter_err, "dedup rows", why);
 }
 
 /* Checks that each dedup generation has exactly the rows that the slot's state says. */
@@ -559,6 +594,7 @@ static enum err check_dedup(struct row_check *check, const struct slot_state *st
     return OK;
 }
 
+/* The visitor with which check_jobs counts the rows of the indexes of jobs. */
 static bool count_job_entry(void *count, const struct job_entry *entry)
 {
     (void)entry;
@@ -573,62 +609,66 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     enum err err = OK;
     struct store_iter *iter = store_iter_delete_jobs(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
-        add_hash(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
+        add_to_digest(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
         expected += store_count_job_entries(store_iter_delete_job(iter));
-        err = count_bytes(check, 0, why);
+        err = report_progress(check, /* len */ 0, why);
     }
-    enum err done = store_iter_done(iter);
+    enum err iter_err = store_iter_done(iter);
     if (err != OK)
         return err;
 
     /* The digest does not cover the indexes, so count their rows. */
-    for (enum job_index index = JOB_INDEX_BLOCKING; done == OK && index <= JOB_INDEX_LAST; index++)
-        done =
+    for (enum job_index index = JOB_INDEX_BLOCKING; iter_err == OK && index <= JOB_INDEX_LAST; index++)
+        iter_err =
             store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry, &entries);
-    if (done != OK)
-        return fault(check, done, "delete jobs", why);
+    if (iter_err != OK)
+        return read_error(check, iter_err, "delete jobs", why);
     if (entries != expected)
         report_inconsistency(check, (struct channel){0}, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64,
                              entries, expected);
     return OK;
 }
 
-static bool add_proof(void *arg, const struct row_proof *row)
+/* The visitor of sum_proofs. */
+static bool add_proof_to_digest(void *arg, const struct row_proof *row)
 {
     struct row_check *check = arg;
-    add_hash(check, row_proof_hash(check->slot, row));
+    add_to_digest(check, row_proof_hash(check->slot, row));
     return true;
 }
 
-static enum err check_proofs(struct row_check *check, struct why *why)
+/* Adds all proofs to the digest. They are stored separately for each scope of purge. */
+static enum err sum_proofs(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++)
-        err = store_visit_proofs(check->store, check->snapshot, check->slot, scope, 0, add_proof, check);
-    return err == OK ? OK : fault(check, err, "proofs", why);
+        err = store_visit_proofs(check->store, check->snapshot, check->slot, scope, /* from */ 0, add_proof_to_digest,
+                                 check);
+    return err == OK ? OK : read_error(check, err, "proofs", why);
 }
 
-static enum err check_users(struct row_check *check, struct why *why)
+/* Adds the rows of the index of users to the digest, and checks that none was written after the last applied entry. */
+static enum err check_user_rows(struct row_check *check, struct why *why)
 {
     enum err err = OK;
-    struct store_iter *iter =
-        store_iter_user_channels(check->store, check->snapshot, check->slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(check->store, check->snapshot, check->slot,
+                                                       /* from_uid */ BYTES_NONE, /* after */ (struct channel){0});
     while (err == OK && store_iter_next(iter)) {
         struct bytes from_uid;
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
         struct channel channel = store_iter_channel(iter);
-        add_hash(check, row_user_channel_hash(check->slot, channel, from_uid, row));
+        add_to_digest(check, row_user_channel_hash(check->slot, channel, from_uid, row));
         if (user_row_changed_index(row) > check->applied.index)
             report_inconsistency(check, channel, "a row of a user is above the applied index");
-        err = count_bytes(check, from_uid.len, why);
+        err = report_progress(check, from_uid.len, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return first_error(check, err, done, "users", why);
+    enum err iter_err = store_iter_done(iter);
+    return loop_result(check, err, iter_err, "users", why);
 }
 
 /* Reads the slot's state into *ret_state, and adds the replicated slot values to the digest. */
-static enum err check_values(struct row_check *check, struct slot_state *ret_state, struct why *why)
+static enum err sum_slot_values(struct row_check *check, struct slot_state *ret_state, struct why *why)
 {
     enum err err = slot_read_state(check->store, check->snapshot, check->slot, ret_state, why);
     for (size_t i = 0; err == OK && i < ARRAY_LEN(store_replicated_keys); i++) {
@@ -641,15 +681,16 @@ static enum err check_values(struct row_check *check, struct slot_state *ret_sta
         struct bytes bytes;
         err = store_get_slot_value(check->store, check->snapshot, check->slot, key, &check->value, &bytes);
         if (err == OK)
-            add_hash(check, slot_value_hash(check->slot, key, bytes));
+            add_to_digest(check, slot_value_hash(check->slot, key, bytes));
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else
-            fault(check, err, "values", why);
+            read_error(check, err, "values", why);
     }
     return err;
 }
 
+/* Compares the counts in the slot's state with the numbers of rows that the check has found. */
 static void check_counts(struct row_check *check, const struct slot_state *state)
 {
     if (state->channels != check->ret->channels) {
@@ -662,18 +703,19 @@ static void check_counts(struct row_check *check, const struct slot_state *state
     }
 }
 
+/* Runs all parts of the check, and fills check->ret. */
 static enum err run_check(struct row_check *check, struct why *why)
 {
     struct slot_state state;
     enum err err = store_get_applied(check->store, check->snapshot, check->slot, &check->applied);
     if (err != OK)
-        return fault(check, err, "applied index", why);
+        return read_error(check, err, "applied index", why);
 
     check->ret->applied_index = check->applied.index;
     check->ret->stored = check->applied.digest;
     check->ret->is_consistent = true;
 
-    err = check_values(check, &state, why);
+    err = sum_slot_values(check, &state, why);
     if (err == OK)
         err = check_messages(check, why);
     if (err == OK)
@@ -699,9 +741,9 @@ static enum err run_check(struct row_check *check, struct why *why)
     if (err == OK)
         err = check_jobs(check, why);
     if (err == OK)
-        err = check_proofs(check, why);
+        err = sum_proofs(check, why);
     if (err == OK)
-        err = check_users(check, why);
+        err = check_user_rows(check, why);
     if (err == OK)
         err = check_ttls(check, why);
 
@@ -712,16 +754,16 @@ static enum err run_check(struct row_check *check, struct why *why)
 
 enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check *ret, struct why *why)
 {
-    return msg_recompute_paced(msg, slot, NULL, NULL, NULL, ret, why);
+    return msg_recompute_paced(msg, slot, /* snapshot */ NULL, /* on_progress */ NULL, /* arg */ NULL, ret, why);
 }
 
 enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
                              msg_on_check_progress *on_progress, void *arg, struct msg_check *ret, struct why *why)
 {
     struct msg_check result = {0};
-    struct store_snapshot *own = snapshot == NULL ? store_snapshot_new(msg->store) : NULL;
+    struct store_snapshot *new_snapshot = snapshot == NULL ? store_snapshot_new(msg->store) : NULL;
     struct row_check check = {.store = msg->store,
-                              .snapshot = own == NULL ? snapshot : own,
+                              .snapshot = new_snapshot == NULL ? snapshot : new_snapshot,
                               .slot = slot,
                               .ret = &result,
                               .on_progress = on_progress,
@@ -730,8 +772,9 @@ enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapsh
     store_value_init(&check.value);
     enum err err = run_check(&check, why);
     store_value_done(&check.value);
-    store_snapshot_free(msg->store, own);
+    store_snapshot_free(msg->store, new_snapshot);
 
+    /* After a damaged row, the caller still gets what was found up to there. */
     if (err == OK || err == ERR_CORRUPT)
         *ret = result;
     return err;

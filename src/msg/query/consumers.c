@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the lag of consumers in one slot: the time of the oldest delete that each consumer has not confirmed. */
+/*
+ * Finds the lag of consumers in one slot: the time of the oldest delete that each consumer has not confirmed.
+ *
+ * Terms:
+ * - A consumer is a named reader of the change feed, with a filter on channels. It confirms a log index of a slot (a
+ *   shard of the channels) when it has processed all changes up to that entry of the slot's Raft log.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A note is a delete record that has deleted nothing, because the requested messages were already gone.
+ */
 #include "msg/apply/state.h"
 
 /* The most delete records that are read for one consumer. If none of them matches its filter, the last one is still
@@ -8,8 +17,8 @@ enum { RECORDS_MAX = 64 };
 
 /* Sets *ret_ms to the time of the consumer's oldest unconfirmed delete, or to 0 if there is none. Sets
  * MSG_LAG_UNKNOWN_MS if the consumer has confirmed nothing, or has confirmed less than the floor of the delete log. */
-static enum err find_pending(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t floor,
-                             const struct consumer_progress *progress, uint64_t *ret_ms)
+static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                                        uint64_t floor, const struct consumer_progress *progress, uint64_t *ret_ms)
 {
     const struct selection filter = {.channel_type = progress->channel_type,
                                      .channel_prefix = progress->channel_prefix};
@@ -19,16 +28,19 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
         return OK;
 
     struct store_iter *iter =
-        store_iter_delete_log(msg->store, snapshot, slot, NULL, progress->confirmed + 1, UINT64_MAX);
+        store_iter_delete_log(msg->store, snapshot, slot, /* channel */ NULL, progress->confirmed + 1, UINT64_MAX);
     for (uint32_t seen = 0; *ret_ms == 0 && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record_is_note(record)) /* the feed has no event for it */
             continue;
 
         seen++;
+
+        /* If the record's channel was forgotten, its name is gone. The selection then has all channels that it may
+         * have been. */
         const struct selection channel = selection_of_record(record->channel, record->trace);
         if (seen == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
-            *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS);
+            *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS); /* 0 would mean that there is none */
     }
     return store_iter_done(iter);
 }
@@ -42,10 +54,10 @@ enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_que
     struct slot_state state;
     enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
     if (err == OK)
-        err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
+        err = slot_read_state(msg->store, snapshot, slot, &state, /* why */ NULL);
 
     for (uint32_t i = 0; err == OK && i < query->count; i++)
-        err = find_pending(msg, snapshot, slot, state.floor.index, &query->progress[i], &since_ms[i]);
+        err = find_oldest_unconfirmed(msg, snapshot, slot, state.floor.index, &query->progress[i], &since_ms[i]);
     store_snapshot_free(msg->store, snapshot);
 
     if (err != OK)

@@ -2,6 +2,12 @@
 /*
  * Queries about the delete log, which has a record for each delete and edit. Above the slot's floor (a log index),
  * the log is complete. At or below the floor, only the records of requested deletes can remain.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A record is identified by its slot and the log index of its delete.
+ * - A requested delete is one that a client has asked for, as opposed to an expiry or an edit.
+ * - The trace of a record is what it still says about its channel after the channel's name was erased.
  */
 #include "msg/query/view.h"
 
@@ -29,7 +35,8 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
     fields_keep(arena, delete_origin_fields(&ret->origin));
 }
 
-static bool is_wanted(const struct msg_deletes_query *query, const struct row_delete_record *row)
+/* Whether a record passes the query's filters. A filter that is 0 or empty is not set. */
+static bool matches_query(const struct msg_deletes_query *query, const struct row_delete_record *row)
 {
     if (query->only_requested && !delete_is_requested(&row->origin))
         return false;
@@ -42,7 +49,7 @@ static bool is_wanted(const struct msg_deletes_query *query, const struct row_de
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }
 
-/* Fills *ret with the next records that match the query. Does not set its floor and its applied index. */
+/* Fills *ret with the next records that match the query. The caller sets ret->floor and ret->applied_index. */
 static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, struct floor floor,
                                 const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
                                 struct why *why)
@@ -53,14 +60,16 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     uint64_t bytes = 0;
     bool more = false;
 
-    uint64_t before = 0; /* log index of the previous record that the iterator returned */
+    uint64_t last_seen_index = 0;
+
+    /* Begin after the records that the floor shows to be gone: stepping over removed rows is slow. */
     uint64_t after = floor_skip_removed(floor, query->since_index);
     struct store_iter *iter = NULL;
     if (after != UINT64_MAX)
         iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
-        bool wanted = is_wanted(query, row);
+        bool wanted = matches_query(query, row);
 
         /* Records that do not match count too, so that a narrow filter cannot make one query read the whole log. */
         bool is_full = bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
@@ -75,7 +84,7 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
             delete_record_copy(arena, query->slot, row, &records[count++]);
             bytes += sizeof(*records) + row->ranges_count * sizeof(struct range);
         }
-        before = row->log_index;
+        last_seen_index = row->log_index;
     }
 
     enum err err = store_iter_done(iter);
@@ -85,7 +94,7 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     ret->records = records;
     ret->count = count;
     ret->more = more;
-    ret->next_index = more ? before : 0;
+    ret->next_index = more ? last_seen_index : 0;
     return OK;
 }
 
@@ -117,9 +126,9 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
 enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
                          struct msg_deletes_sum *ret, struct why *why)
 {
-    /* No snapshot is needed: a record that is gone now is also gone when the iterator opens. */
+    /* The floor serves only to skip records that are gone. They stay gone, so the two reads need no common snapshot. */
     struct floor floor;
-    enum err err = slot_read_floor(msg->store, NULL, slot, &floor, why);
+    enum err err = slot_read_floor(msg->store, /* snapshot */ NULL, slot, &floor, why);
     if (err != OK)
         return err;
 
@@ -127,7 +136,8 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
     uint64_t after = floor_skip_removed(floor, since_index);
     struct store_iter *iter = NULL;
     if (after < through_index)
-        iter = store_iter_delete_log(msg->store, NULL, slot, NULL, after + 1, through_index);
+        iter =
+            store_iter_delete_log(msg->store, /* snapshot */ NULL, slot, /* channel */ NULL, after + 1, through_index);
     while (sum.count < max && iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         if (sum.count == 0)
@@ -173,8 +183,8 @@ static enum err get_record(struct msg *msg, const struct store_snapshot *snapsho
 
 /* A request with many ranges is applied as several deletes, each with its own record. *record is the last of them; this
  * adds the ranges and counts of the earlier ones to it. */
-static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapshot, struct arena *arena,
-                            struct msg_delete_record *record, struct why *why)
+static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *snapshot, struct arena *arena,
+                                  struct msg_delete_record *record, struct why *why)
 {
     struct ranges ranges;
     struct msg_delete_record part = *record;
@@ -185,15 +195,15 @@ static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapsh
     for (;;) {
         for (uint32_t i = 0; i < part.ranges_count; i++)
             ranges_add(&ranges, part.ranges[i].start, part.ranges[i].end);
-        uint64_t later = part.log_index;
+        uint64_t later_index = part.log_index;
         if (part.origin.previous_index == 0 || ranges.count > DELETE_RANGES_MAX)
             break;
 
         /* An earlier part must have a lower log index. That also keeps a wrong link from causing an endless loop. */
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
-        if (err == OK && (part.log_index >= later || !channel_is_equal(part.channel, record->channel)))
+        if (err == OK && (part.log_index >= later_index || !channel_is_equal(part.channel, record->channel)))
             err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " refers to an invalid earlier delete", record->slot,
-                          later);
+                          later_index);
         if (err != OK)
             break;
 
@@ -217,7 +227,7 @@ enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, stru
     struct msg_delete_record record = {.slot = slot};
     enum err err = get_record(msg, snapshot, slot, log_index, arena, &record, why);
     if (err == OK && record.origin.previous_index != 0)
-        err = add_earlier(msg, snapshot, arena, &record, why);
+        err = add_earlier_parts(msg, snapshot, arena, &record, why);
     if (err == OK)
         *ret = record;
     store_snapshot_free(msg->store, snapshot);

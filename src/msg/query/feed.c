@@ -14,6 +14,18 @@
  * - NUMBERS, if a channel was forgotten, sends all channel numbers (row_channel.number) that are not in use, so that
  *   the reader drops the channels that had them. It comes last, so that it includes the channels that are forgotten
  *   during the scan.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A feed is one stream of the messages, edits and deletes of many channels. The reader is the client that follows it.
+ *   Its progress is the log index up to which it has all changes, and the state of its scan, if any.
+ * - A recent change is either a delete, or consecutive messages of one channel that one entry has stored.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A note is a delete record that has deleted nothing, because the requested messages were already gone.
+ * - To forget a channel (the command FORGET) is to remove an empty channel together with its name.
+ * - A channel number identifies a channel without its name. FEED_FORGET and cursors use it.
+ * - A view (view.h) reads one snapshot of the store; view_move reads the row of a channel into it.
  */
 #include <stdlib.h>
 
@@ -23,7 +35,8 @@
  * channel numbers that one query may send for each of its max_items. */
 enum { EVENT_BYTES = 128, GAPS_PER_ITEM = 4 };
 
-/* The state of one query. `at` is the reader's progress after the events so far. */
+/* The state of one query. `at` is the reader's progress after the events so far. During the phase CHANNELS, at.at is
+ * the name of the channel that the scan has reached. */
 struct feed_walk {
     struct msg *msg;
     const struct feed_query *query;
@@ -55,20 +68,18 @@ static void add_event(struct feed_walk *walk, struct feed_event event)
         walk->bytes += fields_len(message_fields(&event.message->body));
 }
 
-static struct channel keep_channel(struct feed_walk *walk, struct channel channel)
+static struct channel copy_channel(struct feed_walk *walk, struct channel channel)
 {
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
 }
 
-static const struct range *keep_ranges(struct feed_walk *walk, const struct range *ranges, uint32_t count)
+static const struct range *copy_ranges(struct feed_walk *walk, const struct range *ranges, uint32_t count)
 {
     return (const void *)arena_copy(walk->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
 }
 
-/*
- * Applies the filter to a channel that may have been forgotten. Its id is then empty, and counts as matching any
- * prefix.
- */
+/* Applies the filter to a channel that may have been forgotten. Its id is then empty, and counts as matching any
+ * prefix. */
 static bool may_match(struct feed_filter filter, struct channel channel)
 {
     if (channel.id.len == 0)
@@ -92,14 +103,14 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
 {
     struct view *view = &walk->view;
     struct row_message row;
-    enum err err = view_move(view, keep_channel(walk, channel), why);
+    enum err err = view_move(view, copy_channel(walk, channel), why);
     if (err != OK)
         return err;
 
     err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err == ERR_NOT_FOUND) {
         add_event(walk, (struct feed_event){FEED_DELETE, view->channel, .ranges_count = 1,
-                                            .ranges = keep_ranges(walk, &(struct range){seq, seq}, 1)});
+                                            .ranges = copy_ranges(walk, &(struct range){seq, seq}, 1)});
         return OK;
     }
     if (err != OK)
@@ -115,8 +126,9 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
     return OK;
 }
 
-/* Adds the event for a delete record. A record without a channel name belongs to a forgotten channel, and becomes
- * FEED_FORGET. Only an empty channel can be forgotten, so the reader can drop all its messages of that channel. */
+/* Adds the event for a delete record: an edit, a delete, or FEED_FORGET. The last is for a record without a channel
+ * name, which belongs to a forgotten channel. Only an empty channel can be forgotten, so the reader can drop all its
+ * messages of that channel. */
 static enum err add_record(struct feed_walk *walk, const struct row_delete_record *row, struct why *why)
 {
     if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
@@ -126,15 +138,15 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
         return add_edit(walk, row->channel, row->ranges[0].start, why);
     if (row->channel.id.len > 0) {
         add_event(walk, (struct feed_event){.kind = FEED_DELETE,
-                                            .channel = keep_channel(walk, row->channel),
+                                            .channel = copy_channel(walk, row->channel),
                                             .number = row->log_index,
-                                            .ranges = keep_ranges(walk, row->ranges, row->ranges_count),
+                                            .ranges = copy_ranges(walk, row->ranges, row->ranges_count),
                                             .ranges_count = row->ranges_count,
                                             .deleted_at_ms = row->deleted_at_ms});
     } else {
         struct range number = {row->trace.number, row->trace.number};
         add_event(walk,
-                  (struct feed_event){.kind = FEED_FORGET, .ranges = keep_ranges(walk, &number, 1), .ranges_count = 1});
+                  (struct feed_event){.kind = FEED_FORGET, .ranges = copy_ranges(walk, &number, 1), .ranges_count = 1});
     }
     return OK;
 }
@@ -142,15 +154,15 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
 /* ---- following the recent changes --------------------------------------------------------------- */
 
 /* The recent changes that one query will send. They are copied first, because recent_visit holds a lock. */
-struct taken {
+struct collected_changes {
     struct feed_walk *walk;
     struct recent_change *changes;
     uint32_t count, capacity;
     uint64_t through; /* `changes` has all matching changes up to this log index */
 };
 
-/* Returns the id of the message at `offset` in a change. */
-static uint64_t id_in(const struct feed_walk *walk, const struct recent_change *change, uint32_t offset)
+/* Returns the id of the message at `offset` in a change. Message ids ascend in the order of the log. */
+static uint64_t message_id_at(const struct feed_walk *walk, const struct recent_change *change, uint32_t offset)
 {
     return message_id_of(walk->view.slot, change->index, change->position + offset);
 }
@@ -160,31 +172,33 @@ static bool is_needless(const struct feed_walk *walk, const struct recent_change
 {
     if (change->count == 0) /* a delete */
         return false;
-    return change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id;
+    return change->channel.id.len == 0 || message_id_at(walk, change, change->count - 1u) <= walk->at.sent_id;
 }
 
-/* Copies a change to `taken` if the reader needs it. A recent_visitor. */
-static bool take_change(void *arg, const struct recent_change *change)
+/* The recent_visitor of follow_or_begin_scan: copies a change to the struct collected_changes in `arg` if the reader
+ * needs it. Stops the visit after max_items changes. */
+static bool collect_change(void *arg, const struct recent_change *change)
 {
-    struct taken *taken = arg;
-    struct feed_walk *walk = taken->walk;
+    struct collected_changes *collected = arg;
+    struct feed_walk *walk = collected->walk;
     if (is_needless(walk, change) || !may_match(walk->query->filter, change->channel))
         return true;
 
     /* The rest is left for the next query, so only the entries before this one are complete. */
-    if (taken->count == walk->query->max_items) {
-        taken->through = change->index - 1;
+    if (collected->count == walk->query->max_items) {
+        collected->through = change->index - 1;
         return false;
     }
 
-    if (taken->count == taken->capacity)
-        taken->changes = arena_grow(walk->arena, taken->changes, taken->count, &taken->capacity, sizeof(*change));
-    taken->changes[taken->count] = *change;
-    taken->changes[taken->count++].channel = keep_channel(walk, change->channel);
+    if (collected->count == collected->capacity)
+        collected->changes =
+            arena_grow(walk->arena, collected->changes, collected->count, &collected->capacity, sizeof(*change));
+    collected->changes[collected->count] = *change;
+    collected->changes[collected->count++].channel = copy_channel(walk, change->channel);
     return true;
 }
 
-/* Adds the event for the delete record at log index `index`. */
+/* Adds the event for the delete record at log index `index`, and moves the reader's log index there. */
 static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why *why)
 {
     struct view *view = &walk->view;
@@ -208,9 +222,9 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
 
     for (uint32_t i = 0; i < change->count && !is_full(walk); i++) {
         struct row_message row;
-        if (id_in(walk, change, i) <= walk->at.sent_id)
+        if (message_id_at(walk, change, i) <= walk->at.sent_id)
             continue;
-        walk->at.sent_id = id_in(walk, change, i);
+        walk->at.sent_id = message_id_at(walk, change, i);
 
         /* A message that was deleted since has no row, and gets no event. */
         err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scratch,
@@ -226,18 +240,18 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
     return OK;
 }
 
-/* Turns the taken changes into events, and advances the reader's log index past the entries that are complete. */
-static enum err follow(struct feed_walk *walk, const struct taken *taken, struct why *why)
+/* Turns the collected changes into events, and advances the reader's log index past the entries that are complete. */
+static enum err follow_changes(struct feed_walk *walk, const struct collected_changes *collected, struct why *why)
 {
     enum err err = OK;
-    for (uint32_t i = 0; err == OK && i < taken->count && !is_full(walk); i++) {
-        const struct recent_change *change = &taken->changes[i];
-        walk->at.index = change->index - 1;
+    for (uint32_t i = 0; err == OK && i < collected->count && !is_full(walk); i++) {
+        const struct recent_change *change = &collected->changes[i];
+        walk->at.index = change->index - 1; /* the earlier entries are complete; this one may not fit */
         err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
 
     if (!is_full(walk))
-        walk->at.index = taken->through;
+        walk->at.index = collected->through;
     return err;
 }
 
@@ -265,24 +279,27 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
     scan->repairs = walk->state.floor.index > after;
     struct store_iter *iter = NULL;
     if (!scan->repairs && after < scan->target)
-        iter = store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
+        iter =
+            store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL, after + 1, scan->target);
 
     bool more = false;
     enum err err = OK;
     for (uint32_t seen = 1; err == OK && !more && iter != NULL && store_iter_next(iter); seen++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
-        scan->number = store_iter_seq(iter);
+        scan->number = store_iter_seq(iter); /* the record's log index */
         more = is_full(walk) || seen == walk->query->max_items;
     }
 
     if (!more)
         begin_phase(walk, FEED_CHANNELS);
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return why_set(why, done, "cannot read the delete log of slot %u", view->slot);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return why_set(why, iter_err, "cannot read the delete log of slot %u", view->slot);
     return err;
 }
 
+/* Opens an iterator over the slot's channels that match `filter`, beginning after the channel `after` (empty id: at
+ * the first one). End it with close_channels. */
 static struct store_iter *open_channels(struct feed_walk *walk, struct feed_filter filter, struct channel after)
 {
     return store_iter_channels(walk->view.store, walk->view.snapshot, walk->view.slot, filter.type, filter.prefix,
@@ -295,16 +312,14 @@ static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, 
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
 }
 
-/*
- * Finds the name of the channel scan.number, because a cursor stores only the number. If the channel no longer exists,
- * restarts the CHANNELS phase.
- */
-static enum err find_name(struct feed_walk *walk, struct why *why)
+/* Sets walk->at.at to the name of the channel at which the scan stands, because a cursor stores only its number
+ * (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
+static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 {
-    struct store_iter *iter = open_channels(walk, walk->query->filter, (struct channel){0});
+    struct store_iter *iter = open_channels(walk, walk->query->filter, /* after */ (struct channel){0});
     while (walk->at.at.id.len == 0 && store_iter_next(iter))
         if (store_iter_channel_row(iter)->number == walk->at.scan.number)
-            walk->at.at = keep_channel(walk, store_iter_channel(iter));
+            walk->at.at = copy_channel(walk, store_iter_channel(iter));
 
     if (walk->at.at.id.len == 0)
         begin_phase(walk, FEED_CHANNELS);
@@ -318,7 +333,7 @@ struct channel_batch {
     uint32_t count;
 };
 
-/* Lists the next channels of the scan, at most max_items. */
+/* Lists the next channels of the scan, at most max_items, each as a reader for msg_get_changes. */
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
@@ -327,15 +342,15 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* The previous query may have stopped within a channel. That channel comes first. */
+    /* The previous query may have stopped within a channel: scan.position is then set. That channel comes first. */
     if (at->at.id.len > 0 && at->scan.position.history != 0) {
-        ret->readers[0] = (struct msg_reader){.channel = keep_channel(walk, at->at), .position = at->scan.position};
+        ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, at->at), .position = at->scan.position};
         ret->numbers[ret->count++] = at->scan.number;
     }
 
     struct store_iter *iter = open_channels(walk, query->filter, at->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
-        ret->readers[ret->count] = (struct msg_reader){.channel = keep_channel(walk, store_iter_channel(iter)),
+        ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
                                                        .position = {query->history, .index = at->index},
                                                        .is_by_index = true};
         ret->numbers[ret->count++] = store_iter_channel_row(iter)->number;
@@ -344,7 +359,8 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
 }
 
 /* Adds the events for the changes of one channel, and moves the scan to that channel. */
-static void add_change(struct feed_walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
+static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t number,
+                               const struct msg_change *change)
 {
     /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
     if (walk->at.scan.repairs) {
@@ -370,33 +386,34 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->at.scan;
     struct channel_batch batch;
     bool lacks_name = scan->number != 0 && walk->at.at.id.len == 0;
-    enum err err = lacks_name ? find_name(walk, why) : OK;
+    enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
         err = list_batch(walk, &batch, why);
     if (err != OK)
         return err;
 
+    /* No channel is left, so this phase is complete. */
     if (batch.count == 0) {
         bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
 
-    struct msg_changes_query asked = {.slot = query->slot,
-                                      .history = query->history,
-                                      .readers = batch.readers,
-                                      .readers_count = batch.count,
-                                      .limit = FEED_ITEMS_MAX,
-                                      .max_bytes = query->max_bytes,
-                                      .through_index = scan->target};
+    struct msg_changes_query changes_query = {.slot = query->slot,
+                                              .history = query->history,
+                                              .readers = batch.readers,
+                                              .readers_count = batch.count,
+                                              .limit = FEED_ITEMS_MAX,
+                                              .max_bytes = query->max_bytes,
+                                              .through_index = scan->target};
     struct msg_changes changes;
-    err = msg_get_changes(walk->msg, &asked, walk->arena, &changes, why);
+    err = msg_get_changes(walk->msg, &changes_query, walk->arena, &changes, why);
 
     /* The scan remembers the position in only one channel, so it must stop at the first one that is incomplete. */
     for (uint32_t i = 0; err == OK && i < changes.count; i++) {
         if (changes.items[i].err != OK || changes.items[i].is_behind)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
-        add_change(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
+        add_channel_events(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
         if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
             break;
     }
@@ -409,13 +426,16 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
  */
 static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
-    uint64_t end = message_id_of(0, walk->view.applied.index + 1, 0);
-    struct store_iter *iter = open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, (struct channel){0});
+    /* A channel number has the form of a message id of slot 0, with the log index at which the channel was created.
+     * So all numbers are below the first id of the next entry. */
+    uint64_t sentinel = message_id_of(0, walk->view.applied.index + 1, 0);
+    struct store_iter *iter =
+        open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, /* after */ (struct channel){0});
     while (store_iter_next(iter))
         if (store_iter_channel_row(iter)->number > walk->at.scan.number)
             buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
 
-    buf_append(ret, &end, sizeof(end));
+    buf_append(ret, &sentinel, sizeof(sentinel));
     qsort(ret->data, ret->len / sizeof(uint64_t), sizeof(uint64_t), compare_u64s);
     return close_channels(walk, iter, why);
 }
@@ -427,12 +447,12 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     struct buf list = BUF_INIT;
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
-    size_t all = list.len / sizeof(*numbers);
-    size_t taken = MIN(all, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    size_t numbers_count = list.len / sizeof(*numbers);
+    size_t numbers_used = MIN(numbers_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
-    struct range *gaps = arena_alloc(walk->arena, taken * sizeof(*gaps));
+    struct range *gaps = arena_alloc(walk->arena, numbers_used * sizeof(*gaps));
     uint32_t count = 0;
-    for (size_t i = 0; i < taken; i++) {
+    for (size_t i = 0; i < numbers_used; i++) {
         if (numbers[i] > scan->number + 1)
             gaps[count++] = (struct range){scan->number + 1, numbers[i] - 1};
         scan->number = MAX(scan->number, numbers[i]);
@@ -440,7 +460,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 
     if (count > 0)
         add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = count});
-    if (taken == all)
+    if (numbers_used == numbers_count)
         begin_phase(walk, FEED_NO_SCAN);
     buf_done(&list);
     return err;
@@ -448,16 +468,18 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 
 /* ---- the query ---------------------------------------------------------------------------------- */
 
+/* For a reader without a scan: sends the recent changes from memory if they reach back to the reader's log index.
+ * Otherwise begins a scan, or sets needs_scan if the query forbids that. */
 static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
-    struct taken taken = {.walk = walk, .through = walk->view.applied.index};
+    struct collected_changes collected = {.walk = walk, .through = walk->view.applied.index};
 
     /* The recent changes name a delete only by its log index, so they serve only while the delete log has its
      * record. */
     bool has_records = walk->state.floor.index <= walk->at.index;
     if (has_records &&
-        recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, taken.through, take_change, &taken))
-        return follow(walk, &taken, why);
+        recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, collected.through, collect_change, &collected))
+        return follow_changes(walk, &collected, why);
 
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
@@ -468,6 +490,7 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
+/* Checks the reader's progress, and adds the next events: from the current phase of its scan, if it has one. */
 static enum err read_events(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
@@ -482,8 +505,8 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* A replica that has applied more may have left out a forgotten channel in an earlier step of the scan. This
-     * replica would not report that channel as forgotten, so the scan must start again. */
+    /* An earlier query of this scan may have gone to a replica that had applied a later FORGET, and so left out that
+     * channel. This replica would not report the channel as forgotten, so the scan must start again. */
     if (scan->forgotten > view->applied.index)
         walk->at = (struct feed_progress){.index = walk->at.index};
     if (scan->phase != FEED_NO_SCAN)
@@ -507,7 +530,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
     struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->progress};
-    walk.at.at = keep_channel(&walk, walk.at.at);
+    walk.at.at = copy_channel(&walk, walk.at.at); /* the answer must not point into the query */
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;

@@ -2,6 +2,18 @@
 /*
  * Finds single messages by seq or by client_msg_no. This needs no extra index: the seq is part of a message's key, and
  * during the dedup window a dedup row maps the client_msg_no to the seq.
+ *
+ * Terms:
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - client_msg_no is an id that a sender gives a message. The code also calls it a "name".
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
+ *   ranges.
+ * - A picker collects the answer of a query for several messages.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -43,7 +55,7 @@ static enum err find_delete_index(struct view *view, uint64_t seq, struct range 
     return err == ERR_NOT_FOUND ? OK : view_fault(view, err, "the delete log", seq, why);
 }
 
-/* Says in why for which reason the channel has never had a message with this seq. */
+/* Describes in *why the reason that the channel has never had a message with this seq. */
 static void explain_unused_seq(const struct view *view, uint64_t seq, struct why *why)
 {
     if (skipped_in(view->row.skipped, (struct range){seq, seq}) > 0)
@@ -91,6 +103,7 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
 }
 
 /* ---- by several seqs ---------------------------------------------------------------------- */
+/* The answer so far. `deleted` has the requested seqs that are deleted; deleted_ranges reads the stored ranges. */
 struct picker {
     struct view *view;
     struct arena *arena;
@@ -102,8 +115,8 @@ struct picker {
     uint64_t next_seq; /* 0 until the answer is full; then the seq at which the next answer starts */
 };
 
-/* Adds a message to the answer. If the answer is full, sets next_seq instead. */
-static void take(struct picker *picker, uint64_t seq, const struct row_message *row)
+/* Adds a message to the answer. If the answer is full, sets next_seq instead. The first message fits at any size. */
+static void add_message(struct picker *picker, uint64_t seq, const struct row_message *row)
 {
     uint64_t bytes = message_bytes(row);
     if (picker->messages_count > 0 && picker->bytes + bytes > MSG_PAGE_MAX_BYTES) {
@@ -119,7 +132,9 @@ static void take(struct picker *picker, uint64_t seq, const struct row_message *
     message_copy(picker->arena, seq, row, &picker->messages[picker->messages_count++]);
 }
 
-static void picker_fill(const struct picker *picker, struct msg_page *ret)
+/* Fills *ret with what the picker has collected. The deleted seqs are copied to the arena, because the picker owns
+ * them. */
+static void picker_fill_page(const struct picker *picker, struct msg_page *ret)
 {
     struct range *deleted = NULL;
     if (picker->deleted.count != 0) {
@@ -141,7 +156,7 @@ static void picker_fill(const struct picker *picker, struct msg_page *ret)
 }
 
 /* Adds the message with this seq to the answer, or lists the seq as deleted. Call it with ascending seqs. */
-static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
+static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
 {
     struct view *view = picker->view;
     struct row_message row;
@@ -160,7 +175,7 @@ static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return view_fault(view, err, "a message", seq, why);
-    take(picker, seq, &row);
+    add_message(picker, seq, &row);
     return OK;
 }
 
@@ -173,11 +188,11 @@ static void picker_init(struct picker *picker, struct view *view, struct arena *
 /* Frees the picker, and fills *ret if err is OK. Returns the first error. */
 static enum err picker_end(struct picker *picker, enum err err, struct msg_page *ret, struct why *why)
 {
-    enum err closed = deleted_ranges_close(&picker->deleted_ranges);
-    if (err == OK && closed != OK)
-        err = view_fault(picker->view, closed, "deleted ranges", 1, why);
+    enum err ranges_err = deleted_ranges_close(&picker->deleted_ranges);
+    if (err == OK && ranges_err != OK)
+        err = view_fault(picker->view, ranges_err, "deleted ranges", 1, why);
     if (err == OK)
-        picker_fill(picker, ret);
+        picker_fill_page(picker, ret);
     ranges_done(&picker->deleted);
     return err;
 }
@@ -202,8 +217,10 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     picker_init(&picker, &view, arena);
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
         bool is_repeated = i > 0 && sorted[i] == sorted[i - 1];
+
+        /* query->number is the seq at which the previous answer has stopped. */
         if (sorted[i] >= query->number && !is_repeated)
-            err = pick(&picker, sorted[i], why);
+            err = pick_seq(&picker, sorted[i], why);
     }
 
     err = picker_end(&picker, err, ret, why);
@@ -212,10 +229,8 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 }
 
 /* ---- by client_msg_no -------------------------------------------------------------------------- */
-/*
- * Adds the messages of query->from_uid with this client_msg_no, found by their dedup rows. Visiting the generations
- * from oldest to newest gives ascending seqs.
- */
+/* Adds the messages of query->from_uid with the client_msg_no query->names[0], found by their dedup rows. Visiting
+ * the generations from oldest to newest gives ascending seqs. Seqs below query->number were in earlier answers. */
 static enum err pick_from_dedup(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
@@ -228,11 +243,11 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
         err =
             store_get_dedup(view->store, view->snapshot, view->slot, state.generations[i].id, view->channel, id, &row);
         if (err == OK && row.seq >= query->number)
-            err = pick(picker, row.seq, why);
+            err = pick_seq(picker, row.seq, why);
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else if (err != OK)
-            err = view_fault(view, err, "a dedup row", 0, why);
+            err = view_fault(view, err, "a dedup row", /* seq */ 0, why);
     }
     return err;
 }
@@ -251,30 +266,31 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
     memcpy(names, query->names, query->names_count * sizeof(*names));
     qsort(names, query->names_count, sizeof(*names), compare_names);
 
-    /* Read one page of messages. It has its own arena, because only the matches are kept. */
-    const struct msg_page_query newest = {
+    /* Read one page of messages, down from query->number, where the previous answer has stopped (0: from the
+     * newest). The page has its own arena, because only the matches are kept. */
+    const struct msg_page_query page_query = {
         .to_seq = query->number, .limit = MSG_SCAN_MAX, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
     struct msg_page page = {0};
     struct arena arena;
     arena_init(&arena);
-    enum err err = view_get_page(view, &newest, &arena, &page, why);
+    enum err err = view_get_page(view, &page_query, &arena, &page, why);
 
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
-        const struct msg_message *one = &page.messages[i];
-        const struct bytes *name = &one->body.client_msg_no;
+        const struct msg_message *message = &page.messages[i];
+        const struct bytes *name = &message->body.client_msg_no;
         if (name->len == 0 || bsearch(name, names, query->names_count, sizeof(*names), compare_names) == NULL)
             continue;
 
         const struct row_message row = {
-            .message_id = one->message_id, .timestamp_ms = one->timestamp_ms, .body = one->body};
-        take(picker, one->seq, &row);
+            .message_id = message->message_id, .timestamp_ms = message->timestamp_ms, .body = message->body};
+        add_message(picker, message->seq, &row);
     }
     arena_done(&arena);
 
     /* If the answer had room for all matches, the next query continues where the page has ended. */
     if (picker->next_seq == 0)
         picker->next_seq = page.next_seq;
-    reverse_messages(picker->messages, picker->messages_count);
+    reverse_messages(picker->messages, picker->messages_count); /* the answer ascends */
     return err;
 }
 

@@ -1,7 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Plans FORGET commands: finds the channels without messages, and the users who have written in them, whose rows in the
+/*
+ * Plans FORGET commands: finds the channels without messages, and the users who have written in them, whose rows in the
  * index of users ("user rows") must be removed too. The keys of user rows begin with the user, so a plan must read all
- * user rows of the slot. To spread this cost, one plan covers a large part of the slot's channels. */
+ * user rows of the slot. To spread this cost, one plan covers a large part of the slot's channels.
+ *
+ * Terms:
+ * - To forget a channel is to remove an empty channel together with its name. A plan is the result of one query:
+ *   the FORGET commands for some channels of a slot (a shard of the channels).
+ * - The selection, or selector, is the conditions by which a delete job chooses channels and users.
+ * - A candidate is a selected channel without messages.
+ * - A legal hold forbids all deletes in the channels that it covers.
+ * - A view (view.h) reads channels from one snapshot of the store.
+ */
 #include "msg/query/view.h"
 
 /* A plan examines a quarter of the slot's channels, but at least PLAN_CHANNELS_MIN. */
@@ -11,10 +21,10 @@ enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 struct channel_to_forget {
     struct channel_to_forget *next;
     struct channel channel;
-    struct bytes selected; /* one of the selector's users who has written in the channel; empty: none */
-    struct bytes *users;   /* the channel's other users */
+    struct bytes selected_user; /* one of the selector's users who has written in the channel; empty: none */
+    struct bytes *users;        /* the channel's other users */
     uint32_t count, capacity;
-    bool has_more;
+    bool has_more_users; /* the channel has more users than one command can name */
 };
 
 struct forget_planner {
@@ -24,11 +34,11 @@ struct forget_planner {
     uint32_t channels_max;                   /* limit of the channels that one plan examines */
     struct channel_to_forget *first, **last; /* in arena */
     struct holds holds;                      /* in arena */
-    struct map *by_name;                     /* owned; name_key -> struct channel_to_forget */
+    struct map *by_name;                     /* owned; channel_key -> struct channel_to_forget */
 };
 
 /* Returns the key of a channel in by_name. It is valid until `space` changes. */
-static struct bytes name_key(struct channel channel, struct buf *space)
+static struct bytes channel_key(struct channel channel, struct buf *space)
 {
     buf_clear(space);
     buf_put_u8(space, channel.type);
@@ -36,14 +46,17 @@ static struct bytes name_key(struct channel channel, struct buf *space)
     return buf_bytes(space);
 }
 
-/* Adds a channel to the candidates if it is selected, is older than below_index, and has no messages. */
-static enum err consider(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
-                         struct why *why)
+/* Adds a channel to the candidates if it is selected, was created before the log index query->below_index, and has
+ * no messages. */
+static enum err add_if_candidate(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
+                                 struct why *why)
 {
     const struct msg_forgets_query *query = planner->query;
-    uint64_t created = message_id_log_index(row->number);
+
+    /* A channel's number has the form of a message id, with the log index at which the channel was created. */
+    uint64_t created_index = message_id_log_index(row->number);
     bool has_messages = row->deleted_count != row->last_seq;
-    if (has_messages || created >= query->below_index)
+    if (has_messages || created_index >= query->below_index)
         return OK;
     if (!selection_has_channel(&query->selection, channel))
         return OK;
@@ -58,12 +71,13 @@ static enum err consider(struct forget_planner *planner, struct channel channel,
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
     *planner->last = candidate;
     planner->last = &candidate->next;
-    map_put(planner->by_name, name_key(channel, &key), candidate);
+    map_put(planner->by_name, channel_key(channel, &key), candidate);
     buf_done(&key);
     return OK;
 }
 
-/* Finds the candidates among the next channels of the slot. */
+/* Finds the candidates among the next channels of the slot. If it stops at channels_max, sets ret->more and
+ * ret->last. */
 static enum err find_channels(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     const struct view *view = &planner->view;
@@ -74,17 +88,17 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
                             planner->query->after);
 
     enum err err = OK;
-    for (uint32_t read = 1; err == OK && !ret->more && store_iter_next(iter); read++) {
+    for (uint32_t channels_read = 1; err == OK && !ret->more && store_iter_next(iter); channels_read++) {
         struct channel channel = store_iter_channel(iter);
-        err = consider(planner, channel, store_iter_channel_row(iter), why);
-        ret->more = read == planner->channels_max;
+        err = add_if_candidate(planner, channel, store_iter_channel_row(iter), why);
+        ret->more = channels_read == planner->channels_max;
         if (ret->more)
             ret->last = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
     return err;
 }
 
@@ -110,7 +124,7 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
         struct row_channel row;
         err = store_get_channel(view->store, view->snapshot, view->slot, channel, &view->value, &row);
         if (err == OK)
-            err = consider(planner, channel, &row, why);
+            err = add_if_candidate(planner, channel, &row, why);
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else
@@ -119,17 +133,18 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
     return err;
 }
 
-static void append_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
+/* Appends a user to those that the candidate's command will name. from_uid must outlive the plan. */
+static void add_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
 {
     if (candidate->count == candidate->capacity) {
-        candidate->capacity = MAX(candidate->capacity, 1); /* start small: most channels have two users */
+        candidate->capacity = MAX(candidate->capacity, 1); /* arena_grow doubles this: most channels have two users */
         candidate->users =
             arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
     }
     candidate->users[candidate->count++] = from_uid;
 }
 
-static bool is_selected(const struct selection *selection, struct bytes from_uid)
+static bool is_selected_user(const struct selection *selection, struct bytes from_uid)
 {
     for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
         if (bytes_is_equal(name, from_uid))
@@ -142,22 +157,22 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
     struct buf key = BUF_INIT;
-    struct store_iter *iter =
-        store_iter_user_channels(view->store, view->snapshot, view->slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(view->store, view->snapshot, view->slot,
+                                                       /* from_uid */ BYTES_NONE, /* after */ (struct channel){0});
     while (store_iter_next(iter)) {
         struct bytes from_uid;
         (void)store_iter_user_channel_row(iter, &from_uid);
-        struct channel_to_forget *candidate = map_find(planner->by_name, name_key(store_iter_channel(iter), &key));
+        struct channel_to_forget *candidate = map_find(planner->by_name, channel_key(store_iter_channel(iter), &key));
         if (candidate == NULL)
             continue;
 
         /* A command can name FORGET_USERS_MAX users. One place is kept for the selected user. */
-        if (candidate->selected.len == 0 && is_selected(&planner->query->selection, from_uid))
-            candidate->selected = arena_copy(planner->arena, from_uid);
+        if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
+            candidate->selected_user = arena_copy(planner->arena, from_uid);
         else if (candidate->count < FORGET_USERS_MAX - 1)
-            append_user(planner->arena, candidate, arena_copy(planner->arena, from_uid));
+            add_user(planner->arena, candidate, arena_copy(planner->arena, from_uid));
         else
-            candidate->has_more = true;
+            candidate->has_more_users = true;
     }
 
     buf_done(&key);
@@ -165,30 +180,29 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/*
- * Makes a command for each candidate. If a channel needs several commands, the row of the selected user is left for the
- * last one, because the next plan finds the channel through this row.
- */
+/* Makes a command for each candidate, unless a legal hold covers it. A channel with too many users needs a command
+ * in each of several plans. The row of the selected user is left for the last one, because the next plan finds the
+ * channel through this row. */
 static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
-    struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
+    struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands));
     ret->commands = commands;
-    for (struct channel_to_forget *one = planner->first; one != NULL; one = one->next) {
+    for (struct channel_to_forget *candidate = planner->first; candidate != NULL; candidate = candidate->next) {
         /* With users in the selector, only their channels are forgotten. */
-        if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
+        if (planner->query->selection.from_uid.len > 0 && candidate->selected_user.len == 0)
             continue;
-        if (holds_covering(&planner->holds, one->channel) != NULL) {
+        if (holds_covering(&planner->holds, candidate->channel) != NULL) {
             ret->has_held = true;
             continue;
         }
 
-        if (one->selected.len > 0 && !one->has_more)
-            append_user(planner->arena, one, one->selected);
-        commands[ret->count++] = (struct command_forget){.channel = one->channel,
+        if (candidate->selected_user.len > 0 && !candidate->has_more_users)
+            add_user(planner->arena, candidate, candidate->selected_user);
+        commands[ret->count++] = (struct command_forget){.channel = candidate->channel,
                                                          .planned_at = planner->view.applied.index,
-                                                         .users = one->users,
-                                                         .users_count = one->count,
-                                                         .has_more_users = one->has_more};
+                                                         .users = candidate->users,
+                                                         .users_count = candidate->count,
+                                                         .has_more_users = candidate->has_more_users};
     }
 }
 

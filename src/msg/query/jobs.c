@@ -1,6 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the delete jobs of a slot and its blocked users, and finds what the slot has not proven yet. A slot can keep
- * hundreds of thousands of jobs, so every query goes through an index (store/jobs.h), or reads a limited number. */
+/*
+ * Reads the delete jobs of a slot and its blocked users, and finds what the slot has not proven yet. A slot can keep
+ * hundreds of thousands of jobs, so every query goes through an index (store/jobs.h), or reads a limited number.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A job deletes the messages that match a selection, in many channels, by a series of ordinary deletes. A job that
+ *   has ended is cancelled or finished: done, or stopped by a legal hold. It can also block a user, whose new messages
+ *   are then refused. Its changed_index is the log index of the last write of its row.
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - To purge is to remove the bytes of deleted messages from a node's files. An erasure is a delete or job that must be
+ *   purged at once. A purge has one of two scopes: the erasures, or all deletes.
+ * - An entry is proven when the slot has recorded that all nodes have applied or purged it (struct msg_proven). A proof
+ *   is a row with the time at which a purge was recorded.
+ * - A consumer is a named reader of the change feed. It confirms the log index up to which it has processed a slot.
+ * - A job is settled when it is purged on all nodes, and confirmed by all consumers that can have its messages.
+ * - The place of a job is its sort key in a list. Lists descend.
+ */
 #include <stdlib.h>
 
 #include "msg/apply/jobs.h"
@@ -17,23 +34,25 @@ enum { EXAMINED_MAX = 2000 };
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
 /* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running
- * job, it also raises last_index to the latest delete of anyone since the job began. Such a delete may have removed
- * selected messages before the job found them, so consumers must confirm it too.
+ * job, it also raises item->last_index, which consumers must confirm, to the latest delete of anyone since the job
+ * began. Such a delete may have removed selected messages before the job found them.
  *
- * cancelled: the log index of the job's CANCEL, after which only a few records are read; UINT64_MAX: all are read. */
-static enum err count_deletes(struct job_source source, uint64_t cancelled, struct msg_delete_job *item)
+ * cancel_index: the log index of the job's CANCEL command, after which only a few records are read. UINT64_MAX: read
+ * all records. */
+static enum err count_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted = job_counted_index(item->log_index, item->last_index);
     struct store_iter *iter =
-        store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, counted + 1, UINT64_MAX);
-    for (uint32_t others = 0; others < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
+        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, counted + 1, UINT64_MAX);
+    for (uint32_t others_after_cancel = 0; others_after_cancel < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        bool is_own = bytes_is_equal(record->origin.request_id, item->job);
-        if (!is_own && record->log_index > cancelled)
-            others++;
+        bool is_of_job = bytes_is_equal(record->origin.request_id, item->job);
+        if (!is_of_job && record->log_index > cancel_index)
+            others_after_cancel++;
 
-        /* The record that removes a forgotten channel (trace.is_last) does not count as a delete of the job. */
-        if (is_own && !record->trace.is_last) {
+        /* The record that removes an empty channel and its name (trace.is_last) does not count as a delete of the
+         * job. */
+        if (is_of_job && !record->trace.is_last) {
             item->deletes++;
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
@@ -45,13 +64,14 @@ static enum err count_deletes(struct job_source source, uint64_t cancelled, stru
 
     struct slot_state state;
     if (err == OK)
-        err = slot_read_state(source.store, source.snapshot, source.slot, &state, NULL);
+        err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
     if (err == OK && state.floor.index > item->log_index) /* some of the job's delete records may be gone */
         item->last_index = MAX(item->last_index, state.floor.index);
     return err;
 }
 
-static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job *row)
+/* Copies the fields of a job's row to an item of an answer. The item borrows the row's strings. */
+static struct msg_delete_job item_from_row(uint32_t slot, const struct row_delete_job *row)
 {
     return (struct msg_delete_job){.slot = slot,
                                    .log_index = row->log_index,
@@ -76,15 +96,16 @@ static struct msg_delete_job item_of(uint32_t slot, const struct row_delete_job 
 /* The first delete of a job follows soon after its beginning. A search for it reads at most this many records. */
 enum { FIRST_DELETE_SEARCH_MAX = 64 };
 
-/* Sets item->recorded_channel_id. An ended job has lost its channel id, but its delete records have the id until the
- * channel is forgotten. With the id, is_confirmed can also rule out consumers that were created after the job began. */
+/* Sets item->recorded_channel_id. When a job ends, the channel id is removed from its selection ("withheld"),
+ * because it can be personal data. But the job's delete records have the id until the channel itself is removed.
+ * With the id, is_confirmed can also rule out consumers that were created after the job began. */
 static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
         return OK;
 
-    struct store_iter *iter =
-        store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, item->log_index + 1, item->last_index);
+    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
+                                                    item->log_index + 1, item->last_index);
     for (uint32_t seen = 0; seen < FIRST_DELETE_SEARCH_MAX && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (bytes_is_equal(record->origin.request_id, item->job)) {
@@ -106,9 +127,9 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
         err = why_set(why, ERR_NOT_FOUND, "the job has ended");
 
     if (err == OK) {
-        *ret = item_of(slot, &row);
+        *ret = item_from_row(slot, &row);
         if (counts_deletes)
-            err = count_deletes(source, UINT64_MAX, ret);
+            err = count_deletes(source, /* cancel_index */ UINT64_MAX, ret);
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -120,7 +141,7 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
 /* ---- lists of jobs ---------------------------------------------------------------------------- */
 
 /* A job that was found in an index, and may belong on the page. */
-struct offered_job {
+struct page_candidate {
     struct msg_job_place place;
     uint64_t log_index;
 };
@@ -134,12 +155,12 @@ struct job_page_search {
     struct msg_delete_jobs *ret;
     struct msg_delete_job *items; /* in the arena; becomes ret->items */
     uint32_t capacity, examined;
-    struct offered_job *candidates; /* owned */
+    struct page_candidate *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
     enum err err; /* the first error of describe */
 };
 
-/* Whether all consumers that the job concerns have confirmed it. */
+/* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
 static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_delete_job *item)
 {
     const struct selection channels = msg_job_channels(item);
@@ -154,11 +175,11 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_de
     return true;
 }
 
-/* Converts the row of a job to an item of the answer. The item borrows the row's strings. The error of a failed read
- * is stored in listing->err. */
-static struct msg_delete_job describe(struct job_page_search *listing, const struct row_delete_job *row)
+/* Converts the row of a job to an item of the answer, and for an ended job adds how far it is proven and confirmed.
+ * The item borrows the row's strings. The error of a failed read is stored in listing->err. */
+static struct msg_delete_job describe_job(struct job_page_search *listing, const struct row_delete_job *row)
 {
-    struct msg_delete_job item = item_of(listing->source.slot, row);
+    struct msg_delete_job item = item_from_row(listing->source.slot, row);
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
@@ -170,6 +191,7 @@ static struct msg_delete_job describe(struct job_page_search *listing, const str
     return item;
 }
 
+/* Appends a job to the answer. The row's strings must be in the arena. The result is valid until the next call. */
 static struct msg_delete_job *add_item(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_jobs *ret = listing->ret;
@@ -177,17 +199,18 @@ static struct msg_delete_job *add_item(struct job_page_search *listing, const st
         listing->items =
             arena_grow(listing->source.arena, listing->items, ret->count, &listing->capacity, sizeof(*listing->items));
     ret->items = listing->items;
-    listing->items[ret->count] = describe(listing, row);
+    listing->items[ret->count] = describe_job(listing, row);
     return &listing->items[ret->count++];
 }
 
+/* Answers MSG_JOBS_WITH_IDS. An unknown id is left out. */
 static enum err list_with_ids(struct job_page_search *listing)
 {
     const struct msg_jobs_query *query = listing->query;
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < query->ids_count; i++) {
         struct job_rows found;
-        err = jobs_find_id(listing->source, query->ids[i], &found, NULL);
+        err = jobs_find_id(listing->source, query->ids[i], &found, /* why */ NULL);
         if (err != OK || found.count == 0)
             continue;
         const struct row_delete_job *row = &found.rows[0];
@@ -195,9 +218,9 @@ static enum err list_with_ids(struct job_page_search *listing)
 
         /* With several ids, stop reading soon after a job's CANCEL, because the delete log after it grows without a
          * limit. */
-        bool stops = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
+        bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
-            err = count_deletes(listing->source, stops ? row->ended_index : UINT64_MAX, item);
+            err = count_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
     }
     return err;
 }
@@ -205,42 +228,42 @@ static enum err list_with_ids(struct job_page_search *listing)
 static enum err list_running(struct job_page_search *listing)
 {
     struct job_rows found;
-    enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, NULL);
+    enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, /* why */ NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++)
         add_item(listing, &found.rows[i]);
     return err;
 }
 
-/* Whether a job belongs to a list that comes in pages. */
+/* Whether a job belongs to the list that the query asks for. Only for the lists that come in pages. */
 static bool is_listed(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
         return false;
 
-    struct msg_delete_job item = describe(listing, row);
+    struct msg_delete_job item = describe_job(listing, row);
     bool is_running = row->state == DELETE_JOB_RUNNING;
-    bool is_done = delete_job_is_finished(row->state);
+    bool is_finished = delete_job_is_finished(row->state);
     bool is_settled = item.is_purged_everywhere && item.is_confirmed;
     switch (query->list) {
     case MSG_JOBS_UNAPPLIED:
-        return !item.is_applied_everywhere && (is_running || is_done);
+        return !item.is_applied_everywhere && (is_running || is_finished);
     case MSG_JOBS_OPEN:
-        return is_running || row->is_partial || (is_done && !is_settled);
-    default:
+        return is_running || row->is_partial || (is_finished && !is_settled);
+    default: /* the other lists have every job that their iterator or index supplies */
         return true;
     }
 }
 
-/* Returns whether the page can take another job. If not, notes that the list continues. */
-static bool has_room(struct job_page_search *listing)
+/* Returns whether the page can examine another job. If not, sets `more` in the answer. */
+static bool check_room(struct job_page_search *listing)
 {
     listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined == EXAMINED_MAX;
     return !listing->ret->more;
 }
 
 /* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
-static void examine(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
+static void examine_job(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
     listing->examined++;
     listing->ret->last = place;
@@ -250,23 +273,25 @@ static void examine(struct job_page_search *listing, struct row_delete_job row, 
     }
 }
 
+/* Answers MSG_JOBS_NEWEST. In this list, the place of a job is the log index at which it began. */
 static enum err list_newest(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
     struct store_iter *iter =
         store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
-    while (store_iter_next(iter) && has_room(listing)) {
+    while (store_iter_next(iter) && check_room(listing)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
-        examine(listing, *row, (struct msg_job_place){row->log_index, 0});
+        examine_job(listing, *row, (struct msg_job_place){row->log_index, 0});
     }
     return store_iter_done(iter);
 }
 
-/* Notes a job of an index as a candidate, unless an earlier page has covered its place. A store_job_visitor. */
+/* A store_job_visitor: adds a job of an index to the candidates for the page, unless an earlier page has covered its
+ * place. */
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
-    const struct offered_job candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
+    const struct page_candidate candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
     if (msg_job_place_is_below(candidate.place, listing->query->below)) {
         listing->candidates = alloc_grow(listing->candidates, listing->candidates_count, &listing->candidates_capacity,
                                          sizeof(candidate));
@@ -281,7 +306,8 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
-/* Returns a log index up to which the ended jobs of this scope are settled: none of them belongs to the list. */
+/* Returns a log index such that no job of this scope that has ended up to there belongs to the list, because it is
+ * settled. For MSG_JOBS_UNAPPLIED it is enough that all nodes have applied its end. */
 static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
@@ -294,15 +320,17 @@ static uint64_t settled_index(const struct job_page_search *listing, enum purge_
     return ret;
 }
 
-/* Like add_candidate, but leaves out erasures that are settled. Thousands of them can finish between two routine
- * purges, and their index entries show that without a read of their rows. */
-static bool add_unless_erased(void *arg, const struct job_entry *entry)
+/* Like add_candidate, for the index of ended jobs, where entry->number is the changed_index. It leaves out erasures
+ * that are settled. Thousands of them can finish between two purges of all deletes, and their index entries show
+ * that they are settled without a read of their rows. */
+static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
 {
     bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
     return is_settled || add_candidate(arg, entry);
 }
 
-/* Collects the jobs that may belong to the list from the indexes. A job can be collected twice. */
+/* Collects from the indexes the jobs that may belong to the list. A job can be collected twice. A "partial" job is
+ * one that some other slot may lack. */
 static enum err find_candidates(struct job_page_search *listing)
 {
     enum msg_jobs_list list = listing->query->list;
@@ -321,36 +349,38 @@ static enum err find_candidates(struct job_page_search *listing)
     /* Of the ended jobs, only those that are not settled yet can belong to the list. */
     struct job_source source = listing->source;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
-    return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_erased, listing);
+    return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
 }
 
-static int highest_first(const void *a, const void *b)
+/* The qsort comparator of struct page_candidate: sorts by place, in descending order. */
+static int compare_highest_first(const void *a, const void *b)
 {
-    const struct offered_job *one = a, *other = b;
+    const struct page_candidate *one = a, *other = b;
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
-/* Lists unfinished jobs. The cost grows with their number, not with that of the finished ones. */
+/* Answers the lists of jobs that still need something: UNAPPLIED, PARTIAL, OPEN and HELD. The cost grows with the
+ * number of such jobs, not with that of the settled ones. */
 static enum err list_unfinished(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
     struct store_value value;
     enum err err = find_candidates(listing);
     if (listing->candidates_count > 0)
-        qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), highest_first);
+        qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
 
     store_value_init(&value);
     for (uint32_t i = 0; err == OK && i < listing->candidates_count; i++) {
-        const struct offered_job *candidate = &listing->candidates[i];
+        const struct page_candidate *candidate = &listing->candidates[i];
         struct row_delete_job row;
         if (i > 0 && candidate->log_index == candidate[-1].log_index)
             continue; /* two indexes have offered the job */
-        if (!has_room(listing))
+        if (!check_room(listing))
             break;
 
         err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
         if (err == OK)
-            examine(listing, row, candidate->place);
+            examine_job(listing, row, candidate->place);
     }
 
     store_value_done(&value);
@@ -384,9 +414,9 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
 
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
-        err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, NULL);
+        err = slot_read_proven(msg->store, snapshot, query->slot, &listing.proven, /* why */ NULL);
     if (err == OK)
-        err = slot_read_floor(msg->store, snapshot, query->slot, &listing.floor, NULL);
+        err = slot_read_floor(msg->store, snapshot, query->slot, &listing.floor, /* why */ NULL);
     if (err == OK)
         err = list_jobs(&listing);
     if (err == OK)
@@ -409,7 +439,8 @@ struct blocked_users_page {
     bool more;
 };
 
-/* Adds a user of the index of blocks to the page. A store_job_visitor. */
+/* The store_job_visitor of msg_list_blocks: adds the user that a job blocks to the page. The index is sorted by
+ * user. */
 static bool add_blocked(void *arg, const struct job_entry *entry)
 {
     struct blocked_users_page *page = arg;
@@ -429,7 +460,8 @@ enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uin
         return why_set(why, ERR_BAD_PARAMETER, "invalid page of blocked users");
 
     struct blocked_users_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
-    enum err err = store_visit_jobs(msg->store, NULL, slot, jobs_blocking_after(after), add_blocked, &page);
+    enum err err =
+        store_visit_jobs(msg->store, /* snapshot */ NULL, slot, jobs_blocking_after(after), add_blocked, &page);
     if (err != OK)
         return why_set(why, err, "cannot read the blocked users of slot %u", slot);
 
@@ -448,7 +480,9 @@ struct ended_walk {
     enum err err;
 };
 
-static bool visit_ended(void *arg, const struct job_entry *entry)
+/* The store_job_visitor of walk_ended: reads the row of the job that an index entry names, and passes it to
+ * walk->visit. */
+static bool read_and_visit_ended(void *arg, const struct job_entry *entry)
 {
     struct ended_walk *walk = arg;
     struct job_source source = walk->source;
@@ -462,7 +496,7 @@ static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
 {
     store_value_init(&walk.value);
     enum err err = store_visit_jobs(walk.source.store, walk.source.snapshot, walk.source.slot,
-                                    jobs_changed_after(changed_after), visit_ended, &walk);
+                                    jobs_changed_after(changed_after), read_and_visit_ended, &walk);
     store_value_done(&walk.value);
     if (err == OK)
         err = walk.err;
@@ -478,9 +512,10 @@ struct old_jobs {
     uint32_t examined;
 };
 
-/* Notes a job if it is old, and stops the walk at the first young one. A job that is dated in the future, because a
- * clock was wrong, counts as old once a later one is old. */
-static bool pass_if_old(void *arg, const struct row_delete_job *row)
+/* The visitor of msg_find_old_jobs. A job is old if it last changed before young_ms, and young if it changed between
+ * then and now. Notes an old job in last_old, and stops the walk at the first young one. A job that is dated in the
+ * future, because a clock was wrong, is passed over: it counts as old once a later one is old. */
+static bool note_if_old(void *arg, const struct row_delete_job *row)
 {
     struct old_jobs *old = arg;
     bool is_young = row->changed_ms >= old->young_ms && row->changed_ms <= old->now_ms;
@@ -498,7 +533,8 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
 {
     struct old_jobs old = {.max_index = max_index, .young_ms = young_ms, .now_ms = now_ms};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err = walk_ended((struct ended_walk){{msg->store, snapshot, slot, NULL}, pass_if_old, .arg = &old}, floor);
+    enum err err =
+        walk_ended((struct ended_walk){{msg->store, snapshot, slot, .arena = NULL}, note_if_old, .arg = &old}, floor);
     store_snapshot_free(msg->store, snapshot);
     *ret = old.last_old;
     return err;
@@ -511,8 +547,9 @@ struct unpurged_job {
     enum purge_scope scope; /* of the job at `found` */
 };
 
-/* Stops the walk at the first job that is not purged everywhere. entry->number is the job's changed_index. */
-static bool pass_if_purged(void *arg, const struct job_entry *entry)
+/* The visitor of find_unpurged_job: stops at the first job that is not purged on all nodes, and notes it in
+ * search->found. entry->number is the job's changed_index. */
+static bool stop_at_unpurged(void *arg, const struct job_entry *entry)
 {
     struct unpurged_job *search = arg;
     if (entry->number > search->max_index)
@@ -524,30 +561,34 @@ static bool pass_if_purged(void *arg, const struct job_entry *entry)
     return search->found == 0;
 }
 
+/* Sets search->found to the first ended job that has changed after `floor`, up to search->max_index, and that
+ * search->proven does not show as purged. */
 static enum err find_unpurged_job(struct store *store, uint32_t slot, uint64_t floor, struct unpurged_job *search)
 {
-    return store_visit_jobs(store, NULL, slot, jobs_changed_after(MAX(floor, search->proven.purged)), pass_if_purged,
-                            search);
+    return store_visit_jobs(store, /* snapshot */ NULL, slot, jobs_changed_after(MAX(floor, search->proven.purged)),
+                            stop_at_unpurged, search);
 }
 
 enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t *ret)
 {
     struct unpurged_job search = {.max_index = max_index};
-    enum err err = slot_read_proven(msg->store, NULL, slot, &search.proven, NULL);
+    enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, slot, &search.proven, /* why */ NULL);
     if (err == OK)
         err = find_unpurged_job(msg->store, slot, floor, &search);
     *ret = search.found;
     return err;
 }
 
+/* The state of ignore_recent_proofs. */
 struct old_proofs {
     const struct msg_awaited_query *query;
     uint64_t purged; /* the proofs that were passed cover the entries up to this log index */
     bool has_recent;
 };
 
-/* Stops the walk at the first recent proof. A store_proof_visitor. */
-static bool pass_unless_recent(void *arg, const struct row_proof *row)
+/* The visitor of ignore_recent_proofs, which gets the oldest proof first. Stops at the first recent proof, whose
+ * time is in the query's period (from_ms, to_ms], or when the older ones cover max_index. */
+static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
 {
     struct old_proofs *old = arg;
     old->has_recent = row->time_ms > old->query->from_ms && row->time_ms <= old->query->to_ms;
@@ -556,25 +597,28 @@ static bool pass_unless_recent(void *arg, const struct row_proof *row)
     return !old->has_recent && row->purged < old->query->max_index;
 }
 
-/* Lowers *purged, the index that the slot has proven in this scope, to what it had proven before its recent proofs. */
+/* Lowers *purged, the log index up to which this scope is proven as purged, to what it was before the recent proofs:
+ * those whose time is in the query's period. */
 static enum err ignore_recent_proofs(struct store *store, const struct msg_awaited_query *query, enum purge_scope scope,
                                      uint64_t *purged)
 {
     struct old_proofs old = {query, .purged = query->floor};
-    enum err err = store_visit_proofs(store, NULL, query->slot, scope, query->floor + 1, pass_unless_recent, &old);
+    enum err err = store_visit_proofs(store, /* snapshot */ NULL, query->slot, scope, query->floor + 1,
+                                      stop_at_recent_proof, &old);
     if (old.has_recent)
         *purged = old.purged;
     return err;
 }
 
-/* Sets *ret to the log index of the first record with `erase` in (after, through], or to 0. */
+/* Sets *ret to the log index of the first delete record of an erasure in (after, through], or to 0. */
 static enum err find_erasing_record(struct store *store, uint32_t slot, uint64_t after, uint64_t through, uint64_t *ret)
 {
     *ret = 0;
     if (after >= through)
         return OK;
 
-    struct store_iter *iter = store_iter_delete_log(store, NULL, slot, NULL, after + 1, through);
+    struct store_iter *iter =
+        store_iter_delete_log(store, /* snapshot */ NULL, slot, /* channel */ NULL, after + 1, through);
     while (*ret == 0 && store_iter_next(iter))
         if (store_iter_delete_record(iter)->origin.erases)
             *ret = store_iter_seq(iter);
@@ -584,9 +628,10 @@ static enum err find_erasing_record(struct store *store, uint32_t slot, uint64_t
 enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret)
 {
     struct msg_proven proven = {0};
-    enum err err = slot_read_proven(msg->store, NULL, query->slot, &proven, NULL);
+    enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* A client may still be waiting for a certificate of erasure whose proof is recent, so ignore such proofs. */
+    /* A client may still be waiting for a certificate of erasure whose proof is recent. So search with long_proven,
+     * which is what the slot had proven before its recent proofs. */
     struct msg_proven long_proven = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, query, PURGE_ERASURES, &long_proven.erased);
@@ -597,16 +642,18 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* A record counts only if it comes before that job. */
-    uint64_t record = 0;
+    /* Look for an erasure in the delete log that comes before that job, if there is a job. */
+    uint64_t record_index = 0;
     if (err == OK)
         err = find_erasing_record(msg->store, query->slot, MAX(query->front, long_proven.erased),
-                                  job.found != 0 ? job.found : query->max_index, &record);
+                                  job.found != 0 ? job.found : query->max_index, &record_index);
 
-    if (record != 0)
-        *ret = (struct msg_awaited){record, record <= proven.erased};
+    /* The earlier of the two is the result. Whether it is proven depends on all proofs, including the recent ones. */
+    if (record_index != 0)
+        *ret = (struct msg_awaited){.index = record_index, .is_proven = record_index <= proven.erased};
     else
-        *ret = (struct msg_awaited){job.found, job.found != 0 && job.found <= proven_purged(proven, job.scope)};
+        *ret = (struct msg_awaited){.index = job.found,
+                                    .is_proven = job.found != 0 && job.found <= proven_purged(proven, job.scope)};
     return err;
 }
 
@@ -617,9 +664,11 @@ struct first_entry {
     uint64_t above;  /* that log index */
 };
 
-/* Notes the first job of the walk, and stops. A job has waited since it began. But if its end is proven and only a
- * later change is not, such as a renewal after years, it has waited since that change. */
-static bool take_first_job(void *arg, const struct row_delete_job *row)
+/* The visitor of find_first_above: notes the first ended job that has changed above first->above, and stops. It also
+ * notes since when the job has waited for its proof. That is normally since it began. But if the job has ended at or
+ * below first->above, only a later write of its row waits, which can be years later, so the time of that write
+ * counts. */
+static bool note_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
@@ -635,14 +684,15 @@ static enum err find_first_above(struct job_source source, struct floor floor, u
     if (index == UINT64_MAX)
         return OK;
 
-    enum err err = walk_ended((struct ended_walk){source, take_first_job, .arg = ret}, index);
+    enum err err = walk_ended((struct ended_walk){source, note_first_job, .arg = ret}, index);
     if (err != OK)
         return err;
 
     /* A record counts only if it comes before that job. */
     uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;
     uint64_t first = floor_skip_removed(floor, index) + 1;
-    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, NULL, first, end);
+    struct store_iter *iter =
+        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first, end);
     if (store_iter_next(iter))
         ret->index = store_iter_seq(iter);
     return store_iter_done(iter);
@@ -653,9 +703,9 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     struct first_entry unapplied = {0}, unpurged = {0};
     struct slot_state state = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    const struct job_source source = {msg->store, snapshot, slot, NULL};
+    const struct job_source source = {msg->store, snapshot, slot, .arena = NULL};
 
-    enum err err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
+    enum err err = slot_read_state(msg->store, snapshot, slot, &state, /* why */ NULL);
     if (err == OK)
         err = find_first_above(source, state.floor, state.proven.applied, &unapplied);
 

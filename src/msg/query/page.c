@@ -13,13 +13,24 @@
  * RocksDB reads a memtable much faster forwards than backwards. A descending page therefore first finds its lowest seq
  * by reading only the deleted ranges, and then reads the messages in ascending order. It reads them one by one in
  * descending order only if max_bytes ends the page earlier.
+ *
+ * Terms:
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
+ *   ranges.
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
+ * - The pager is the state of the walk over the seqs of one page. Its window is the seqs from `from` to `to`, and `at`
+ *   is the next seq to examine. The page direction is the order of that walk.
+ * - A message is damaged if its row cannot be read.
  */
 #include <string.h>
 
 #include "msg/query/view.h"
 
 enum {
-    STEP_MAX_SEQS = 16 /* seek to skip a deleted range of this length or more */
+    SEEK_MIN_SEQS = 16 /* seek to skip a deleted range of this length or more */
 };
 
 /* The state of the walk over the seqs of one page. */
@@ -37,7 +48,7 @@ struct pager {
     bool has_deleted_range;
     struct range deleted_range; /* the next deleted range in page direction */
     struct store_iter *rows;    /* owned; opened with the first message */
-    bool moved;                 /* `rows` must seek to `at` before its next read */
+    bool must_seek;             /* `rows` must seek to `at` before its next read */
 
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
@@ -58,7 +69,8 @@ static void next_deleted_range(struct pager *pager)
     }
 }
 
-static void list_deleted(struct pager *pager, struct range range)
+/* Appends a range to the page's list of deleted seqs, unless it is empty. */
+static void append_deleted(struct pager *pager, struct range range)
 {
     if (range.start > range.end)
         return;
@@ -80,10 +92,10 @@ static void reverse_ranges(struct range *items, uint32_t count)
 }
 
 /* Lists the part of a deleted range that lies in the window, without the seqs that were never used. */
-static void add_deleted(struct pager *pager, struct range deleted_range)
+static void list_deleted_in_window(struct pager *pager, struct range deleted_range)
 {
     struct bytes skipped = pager->view->row.skipped;
-    uint32_t before = pager->deleted_count;
+    uint32_t first_new = pager->deleted_count;
     uint64_t start = MAX(deleted_range.start, pager->from);
     uint64_t end = MIN(deleted_range.end, pager->to);
 
@@ -92,17 +104,18 @@ static void add_deleted(struct pager *pager, struct range deleted_range)
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
             continue;
-        list_deleted(pager, (struct range){start, gap.start - 1});
+        append_deleted(pager, (struct range){start, gap.start - 1});
         start = gap.end + 1;
     }
-    list_deleted(pager, (struct range){start, end});
+    append_deleted(pager, (struct range){start, end});
 
     /* The parts were listed in ascending order, but the list is in page direction until fill_page. */
-    if (pager->descending && pager->deleted_count > before + 1)
-        reverse_ranges(pager->deleted + before, pager->deleted_count - before);
+    if (pager->descending && pager->deleted_count > first_new + 1)
+        reverse_ranges(pager->deleted + first_new, pager->deleted_count - first_new);
 }
 
-/* Moves to the next seq in page direction. */
+/* Moves pager->at to the seq that follows `seq` in page direction. Sets `ended` instead if `seq` is the last of the
+ * window. */
 static void step_past(struct pager *pager, uint64_t seq)
 {
     uint64_t last = pager->descending ? pager->from : pager->to;
@@ -128,44 +141,45 @@ static bool skip_deleted_range(struct pager *pager)
         return false;
 
     struct range range = pager->deleted_range;
-    add_deleted(pager, range);
+    list_deleted_in_window(pager, range);
 
     /* Continue after the range, which may extend beyond the window. */
     uint64_t edge = pager->descending ? MAX(range.start, pager->from) : MIN(range.end, pager->to);
     step_past(pager, edge);
 
     /* After a short deleted range, stepping to the next row is faster than a seek. */
-    if (range.end - range.start >= STEP_MAX_SEQS)
-        pager->moved = true;
+    if (range.end - range.start >= SEEK_MIN_SEQS)
+        pager->must_seek = true;
     return true;
 }
 
-/* Moves the iterator to the row at pager->at. */
-static enum err find_message(struct pager *pager, struct why *why)
+/* Moves the ascending iterator pager->rows to the message at pager->at, and opens it if necessary. That seq is not
+ * deleted, so a missing row is ERR_CORRUPT. */
+static enum err seek_message(struct pager *pager, struct why *why)
 {
-    bool is_new = pager->rows == NULL;
+    bool is_new_iter = pager->rows == NULL;
     const struct view *view = pager->view;
-    if (is_new)
-        pager->rows =
-            store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to, false);
-    else if (pager->moved)
+    if (is_new_iter)
+        pager->rows = store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to,
+                                          /* descending */ false);
+    else if (pager->must_seek)
         store_iter_seek(pager->rows, pager->at);
-    pager->moved = false;
+    pager->must_seek = false;
 
-    bool is_there = store_iter_next(pager->rows);
-    if (is_there && store_iter_seq(pager->rows) != pager->at) {
+    bool has_row = store_iter_next(pager->rows);
+    if (has_row && store_iter_seq(pager->rows) != pager->at) {
         /* The iterator has stopped at the row of a deleted message that is still in the store. */
         store_iter_seek(pager->rows, pager->at);
-        is_there = store_iter_next(pager->rows);
+        has_row = store_iter_next(pager->rows);
     }
 
-    if (!is_there) {
+    if (!has_row) {
         enum err err = store_iter_done(pager->rows);
         pager->rows = NULL;
         /* The damage may be in the row of a deleted message before pager->at. Retry with a new iterator, which starts
          * after it. */
-        if (err == ERR_CORRUPT && !is_new)
-            return find_message(pager, why);
+        if (err == ERR_CORRUPT && !is_new_iter)
+            return seek_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
 
@@ -186,7 +200,7 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
         if (err != OK)
             return view_fault(view, err, "a message", pager->at, why);
     } else {
-        enum err err = find_message(pager, why);
+        enum err err = seek_message(pager, why);
         if (err != OK)
             return err;
         row = store_iter_message(pager->rows);
@@ -212,7 +226,7 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
 /*
  * Lists the seq at pager->at as damaged and moves past it. Closes the failed iterator; the next read opens a new one.
  */
-static enum err pass_damaged(struct pager *pager)
+static enum err skip_damaged_seq(struct pager *pager)
 {
     struct range *last = pager->damaged_count == 0 ? NULL : &pager->damaged[pager->damaged_count - 1];
     uint64_t seq = pager->at;
@@ -238,7 +252,7 @@ static enum err pass_damaged(struct pager *pager)
 }
 
 /* Visits the seqs of the window in page direction, until the window ends or the page is full. */
-static enum err walk(struct pager *pager, struct why *why)
+static enum err walk_window(struct pager *pager, struct why *why)
 {
     pager->ended = pager->from > pager->to;
     pager->at = pager->descending ? pager->to : pager->from;
@@ -260,7 +274,7 @@ static enum err walk(struct pager *pager, struct why *why)
         bool full = false;
         enum err err = take_message(pager, &full, why);
         if (err == ERR_CORRUPT && pager->lists_damaged) {
-            err = pass_damaged(pager);
+            err = skip_damaged_seq(pager);
             if (err == OK)
                 continue;
         }
@@ -283,54 +297,55 @@ static void open_deleted_ranges(struct pager *pager)
 /* Closes the pager's iterators. Returns err if it is an error, otherwise the first error of an iterator. */
 static enum err close_pager(struct pager *pager, enum err err, struct why *why)
 {
-    enum err rows = store_iter_done(pager->rows);
-    enum err deleted_ranges = store_iter_done(pager->deleted_ranges);
+    enum err rows_err = store_iter_done(pager->rows);
+    enum err ranges_err = store_iter_done(pager->deleted_ranges);
     pager->rows = pager->deleted_ranges = NULL;
 
     if (err != OK)
         return err;
-    if (rows != OK)
-        return view_fault(pager->view, rows, "messages", pager->at, why);
-    if (deleted_ranges != OK)
-        return view_fault(pager->view, deleted_ranges, "deleted ranges", pager->at, why);
+    if (rows_err != OK)
+        return view_fault(pager->view, rows_err, "messages", pager->at, why);
+    if (ranges_err != OK)
+        return view_fault(pager->view, ranges_err, "deleted ranges", pager->at, why);
     return OK;
 }
 
+/* Fills the page by one walk over the window, with iterators that are open only during this call. */
 static enum err run_pager(struct pager *pager, struct why *why)
 {
     open_deleted_ranges(pager);
-    return close_pager(pager, walk(pager, why), why);
+    return close_pager(pager, walk_window(pager, why), why);
 }
 
 /* Finds the end of a descending page, by reading only deleted ranges. *ret_low is the lowest seq that the page covers.
  * *ret_next is the seq at which the next page starts, or 0 if this page reaches the end of the window. */
-static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_next, struct why *why)
+static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint64_t *ret_next, struct why *why)
 {
     uint64_t high = pager->to; /* the page so far covers the seqs in (high, to] */
-    uint64_t left = pager->limit;
-    uint32_t deleted_ranges = 0;
+    uint64_t messages_left = pager->limit;
+    uint32_t ranges_count = 0;
     open_deleted_ranges(pager);
 
     while (high >= pager->from) {
         /* A deleted range is listed, but does not count towards the limit of messages. */
         if (pager->has_deleted_range && pager->deleted_range.end >= high) {
-            if (deleted_ranges == pager->deleted_max)
+            if (ranges_count == pager->deleted_max)
                 break;
-            deleted_ranges++;
+            ranges_count++;
             high = MAX(pager->deleted_range.start, pager->from) - 1;
             next_deleted_range(pager);
             continue;
         }
 
-        if (left == 0 || deleted_ranges == pager->deleted_max)
+        if (messages_left == 0 || ranges_count == pager->deleted_max)
             break;
 
         /* All seqs down to the next deleted range are messages. Take as many as the limit allows. */
         uint64_t below = pager->from - 1;
         if (pager->has_deleted_range && pager->deleted_range.end > below)
             below = pager->deleted_range.end;
-        uint64_t taken = MIN(high - below, left);
-        left -= taken;
+        uint64_t taken = MIN(high - below, messages_left);
+        messages_left -= taken;
         high -= taken;
     }
 
@@ -339,40 +354,42 @@ static enum err find_low(struct pager *pager, uint64_t *ret_low, uint64_t *ret_n
     return close_pager(pager, OK, why);
 }
 
-/* Fills a descending page. Reads in ascending order if max_bytes allows it. */
-static enum err run_down(struct pager *pager, struct why *why)
+/* Fills a descending page. If max_bytes allows it, reads the messages in ascending order, and leaves *pager as an
+ * ascending pager; fill_page then reverses them. */
+static enum err run_descending(struct pager *pager, struct why *why)
 {
     uint64_t low = 1, next = 0;
     if (pager->from > pager->to)
         return OK;
 
-    enum err err = find_low(pager, &low, &next, why);
+    enum err err = find_descending_end(pager, &low, &next, why);
     if (err != OK)
         return err;
 
     /* Read the same seqs in ascending order, which is faster. */
-    struct pager up = *pager;
-    up.descending = false;
-    up.from = low;
-    up.deleted_max = UINT32_MAX; /* find_low has already applied the limit */
-    err = run_pager(&up, why);
+    struct pager ascending_pager = *pager;
+    ascending_pager.descending = false;
+    ascending_pager.from = low;
+    ascending_pager.deleted_max = UINT32_MAX; /* find_descending_end has already applied the limit */
+    err = run_pager(&ascending_pager, why);
     if (err != OK)
         return err;
 
     /* If max_bytes has cut the page short, the newest messages are missing. Read again in descending order. */
-    if (up.more)
+    if (ascending_pager.more)
         return run_pager(pager, why);
 
-    up.more = next != 0;
-    up.at = next;
-    *pager = up;
+    /* The next page continues below this one, not where the ascending walk has ended. */
+    ascending_pager.more = next != 0;
+    ascending_pager.at = next;
+    *pager = ascending_pager;
     return OK;
 }
 
 /*
  * Finds the end of the window for until_ms: the seq just before the first visible message that is later than until_ms.
  */
-static enum err find_until(struct pager *pager, uint64_t until_ms, uint64_t *ret_to, struct why *why)
+static enum err find_window_end(struct pager *pager, uint64_t until_ms, uint64_t *ret_to, struct why *why)
 {
     uint64_t seq;
     enum err err = view_last_before(pager->view, pager->from, pager->to, until_ms + 1, &seq, why);
@@ -401,7 +418,7 @@ static enum err find_until(struct pager *pager, uint64_t until_ms, uint64_t *ret
  * Narrows the window to timestamps in [since_ms, until_ms]. Deleted messages have no timestamp, so the deleted seqs at
  * either edge stay in the window.
  */
-static enum err cut_times(struct pager *pager, const struct msg_page_query *query, struct why *why)
+static enum err narrow_to_times(struct pager *pager, const struct msg_page_query *query, struct why *why)
 {
     uint64_t from = pager->from, to = pager->to;
     if (from > to)
@@ -417,7 +434,7 @@ static enum err cut_times(struct pager *pager, const struct msg_page_query *quer
     }
 
     if (query->until_ms != 0 && query->until_ms != UINT64_MAX) {
-        enum err err = find_until(pager, query->until_ms, &to, why);
+        enum err err = find_window_end(pager, query->until_ms, &to, why);
         if (err != OK)
             return err;
     }
@@ -454,17 +471,17 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
     };
 }
 
-/*
- * For a channel whose last messages are damaged, so that their number is unknown: adds the first damaged seq to the
- * page, if the page reaches it.
- */
+/* For a channel whose last messages are damaged, so that their number is unknown: adds the first damaged seq to the
+ * page, if the page reaches it. page->last_seq is the last seq that can be read. */
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
     bool is_in_window = (query->to_seq == 0 || query->to_seq >= page->last_seq) && query->from_seq <= seq;
+
+    /* An ascending page has the end of the window if nothing follows it. A page that is read downwards begins there. */
     bool has_end_of_window = !page->more || query->descending || query->newest;
-    bool reaches = is_in_window && has_end_of_window;
-    if (!reaches || page->damaged_count == MSG_PAGE_MAX_DELETED)
+    bool reaches_tail = is_in_window && has_end_of_window;
+    if (!reaches_tail || page->damaged_count == MSG_PAGE_MAX_DELETED)
         return;
 
     struct range *damaged = arena_alloc(arena, (page->damaged_count + 1) * sizeof(*damaged));
@@ -491,18 +508,18 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
         .lists_damaged = query->lists_damaged,
     };
 
-    enum err err = cut_times(&pager, query, why);
+    enum err err = narrow_to_times(&pager, query, why);
     if (err == OK)
-        err = pager.descending ? run_down(&pager, why) : run_pager(&pager, why);
+        err = pager.descending ? run_descending(&pager, why) : run_pager(&pager, why);
     if (err == OK)
         fill_page(&pager, query->descending, ret);
     return err;
 }
 
-/* Moves the view to the channel of a page. Sets *ret_has_damaged_tail if the query allows a damaged last message, and
- * the view ends before one. */
-static enum err find_channel(struct view *view, struct msg *msg, const struct msg_page_query *query,
-                             bool *ret_has_damaged_tail, struct why *why)
+/* Moves the view to the query's channel, and loads its bounds. If the last message is damaged and the query has
+ * lists_damaged, the view ends before the damage, and *ret_has_damaged_tail is set. */
+static enum err move_to_channel(struct view *view, struct msg *msg, const struct msg_page_query *query,
+                                bool *ret_has_damaged_tail, struct why *why)
 {
     *ret_has_damaged_tail = false;
     if (view_move_cached(view, msg, query->channel))
@@ -529,7 +546,7 @@ enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struc
     if (err != OK)
         return err;
 
-    err = find_channel(&view, msg, query, &has_damaged_tail, why);
+    err = move_to_channel(&view, msg, query, &has_damaged_tail, why);
     if (err == OK)
         err = view_get_page(&view, query, arena, ret, why);
     if (err == OK && has_damaged_tail)

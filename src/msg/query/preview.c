@@ -1,8 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns a delete request (given ranges, all messages, all but the newest N, or those before a time) into ranges of
+/*
+ * Turns a delete request (given ranges, all messages, all but the newest N, or those before a time) into ranges of
  * seqs, and counts the messages in them. Changes nothing. The leader proposes these ranges rather than the request,
  * so all replicas delete the same seqs. This file reads only the rows of deleted ranges. A delete by time also reads
- * a few messages, to find the last one before that time. */
+ * a few messages, to find the last one before that time.
+ *
+ * Terms:
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - A legal hold forbids all deletes in the channels that it covers.
+ * - The demand of a request is all that it asks to remove, including messages that are already gone (struct
+ *   delete_demand). It is recorded so that undoing an earlier delete does not bring those messages back.
+ * - To erase is to delete messages and to remove their bytes from the files of all nodes at once.
+ * - A forgotten channel was removed together with its name. Its seal records the demands that have arrived since.
+ */
 #include "msg/query/view.h"
 #include "store/forgotten.h"
 
@@ -52,7 +65,7 @@ static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why 
         if (err != OK)
             return err;
     }
-    return add_range(preview, view->first_seq, kept - 1, false, why);
+    return add_range(preview, view->first_seq, kept - 1, /* clamp */ false, why);
 }
 
 /* Selects the messages that are older than before_ms. */
@@ -66,9 +79,10 @@ static enum err resolve_before(struct preview *preview, uint64_t before_ms, stru
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &seq, why);
     if (err != OK || seq == 0)
         return err;
-    return add_range(preview, view->first_seq, seq, false, why);
+    return add_range(preview, view->first_seq, seq, /* clamp */ false, why);
 }
 
+/* Replaces the preview's ranges with those that the request lists. */
 static enum err resolve_ranges(struct preview *preview, const struct msg_delete_request *request, struct why *why)
 {
     enum err err = OK;
@@ -78,7 +92,8 @@ static enum err resolve_ranges(struct preview *preview, const struct msg_delete_
     return err;
 }
 
-static enum err resolve(struct preview *preview, const struct msg_delete_request *request, struct why *why)
+/* Fills the preview with the ranges of seqs that the request selects now. */
+static enum err resolve_request(struct preview *preview, const struct msg_delete_request *request, struct why *why)
 {
     switch ((enum msg_delete_form)request->form) {
     case MSG_DELETE_RANGES:
@@ -88,13 +103,14 @@ static enum err resolve(struct preview *preview, const struct msg_delete_request
     case MSG_DELETE_BEFORE:
         return resolve_before(preview, request->before_ms, why);
     case MSG_DELETE_ALL:
-        return preview->view->last_seq == 0 ? OK : add_range(preview, 1, preview->view->last_seq, false, why);
+        return preview->view->last_seq == 0 ? OK
+                                            : add_range(preview, 1, preview->view->last_seq, /* clamp */ false, why);
     }
     return why_set(why, ERR_BAD_PARAMETER, "unknown form of delete: %d", (int)request->form);
 }
 
-/* Opens an iterator over the deleted ranges, from one seq before the preview's first range to one seq after its
- * last. */
+/* Opens an iterator over the deleted ranges that overlap or touch the span of the preview's ranges. The preview must
+ * have at least one range. */
 static void open_deleted_ranges(const struct preview *preview, struct deleted_ranges *ret)
 {
     struct range all = {preview->ranges[0].start - 1, preview->ranges[preview->count - 1].end + 1};
@@ -109,25 +125,25 @@ static enum err close_deleted_ranges(const struct preview *preview, struct delet
 }
 
 /* Counts the seqs in the preview's ranges that are already deleted. There must be at least one range. */
-static enum err count_deleted(const struct preview *preview, uint64_t *ret_already, struct why *why)
+static enum err count_deleted(const struct preview *preview, uint64_t *ret_count, struct why *why)
 {
     /* For a single range, view_count may find the answer with fewer reads. */
     if (preview->count == 1) {
         struct range range = preview->ranges[0];
         uint64_t visible;
-        enum err err = view_count(preview->view, range, &visible, &(uint64_t){0}, why);
-        *ret_already = range.end - range.start + 1 - visible;
+        enum err err = view_count(preview->view, range, &visible, /* steps */ &(uint64_t){0}, why);
+        *ret_count = range.end - range.start + 1 - visible;
         return err;
     }
 
-    struct deleted_ranges deleted_ranges;
+    struct deleted_ranges deleted_ranges; /* .at is the current one */
     open_deleted_ranges(preview, &deleted_ranges);
-    *ret_already = 0;
+    *ret_count = 0;
     for (uint32_t i = 0; i < preview->count; i++) {
         struct range range = preview->ranges[i];
         bool found = deleted_ranges_reach(&deleted_ranges, range.start);
         while (found && deleted_ranges.at.start <= range.end) {
-            *ret_already += range_overlap(range, (struct range){deleted_ranges.at.start, deleted_ranges.at.end});
+            *ret_count += range_overlap(range, (struct range){deleted_ranges.at.start, deleted_ranges.at.end});
             if (deleted_ranges.at.end > range.end)
                 break; /* this deleted range may also overlap the next requested one */
             found = deleted_ranges_reach(&deleted_ranges, deleted_ranges.at.end + 1);
@@ -137,32 +153,33 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_alrea
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
-/* Finds the first seq that will be visible after the delete; 0: none. */
-static enum err first_visible_after(const struct preview *preview, uint64_t *ret_seq, struct why *why)
+/* Finds the first seq that will be visible after the delete; 0: none. The preview must have at least one range. */
+static enum err find_first_remaining(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
     const struct view *view = preview->view;
-    uint64_t at = view->first_seq;
+    uint64_t candidate = view->first_seq;
     struct deleted_ranges deleted_ranges = {0};
-    if (at != 0 && preview->ranges[0].start <= at)
+    if (candidate != 0 && preview->ranges[0].start <= candidate)
         open_deleted_ranges(preview, &deleted_ranges);
 
-    /* Move past each range that covers the candidate `at`, and past the earlier deleted range that may follow it. */
-    for (uint32_t i = 0; at != 0 && i < preview->count && preview->ranges[i].start <= at; i++) {
-        if (preview->ranges[i].end >= at)
-            at = preview->ranges[i].end + 1;
-        if (deleted_ranges_has(&deleted_ranges, at))
-            at = deleted_ranges.at.end + 1;
+    /* Move past each range of the preview that covers the candidate, and past any already deleted range that follows
+     * it. */
+    for (uint32_t i = 0; candidate != 0 && i < preview->count && preview->ranges[i].start <= candidate; i++) {
+        if (preview->ranges[i].end >= candidate)
+            candidate = preview->ranges[i].end + 1;
+        if (deleted_ranges_has(&deleted_ranges, candidate))
+            candidate = deleted_ranges.at.end + 1;
     }
 
-    *ret_seq = at > view->last_seq ? 0 : at;
+    *ret_seq = candidate > view->last_seq ? 0 : candidate;
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
 /* Finds the seq before the first message that the delete keeps, or the last seq if it keeps none. */
-static enum err find_front_end(const struct preview *preview, uint64_t *ret_seq, struct why *why)
+static enum err find_seq_before_kept(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
     uint64_t kept = preview->view->first_seq;
-    enum err err = preview->count == 0 ? OK : first_visible_after(preview, &kept, why);
+    enum err err = preview->count == 0 ? OK : find_first_remaining(preview, &kept, why);
     *ret_seq = kept == 0 ? preview->view->last_seq : kept - 1;
     return err;
 }
@@ -187,23 +204,27 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
 }
 
 /* Completes a `keep` or `before` delete, whose ranges so far cover only existing messages. Sets *ret to its demand,
- * which also covers the messages that are already deleted (struct delete_demand). */
-static enum err add_deleted_seqs(struct preview *preview, const struct msg_delete_request *request,
-                                 struct delete_demand *ret, struct why *why)
+ * if the channel has deleted messages. For an erase, widens the ranges to the messages that are already deleted. */
+static enum err complete_keep_or_before(struct preview *preview, const struct msg_delete_request *request,
+                                        struct delete_demand *ret, struct why *why)
 {
     const struct view *view = preview->view;
-    uint64_t front_end;
-    enum err err = find_front_end(preview, &front_end, why);
+    uint64_t before_kept;
+    enum err err = find_seq_before_kept(preview, &before_kept, why);
     if (err != OK)
         return err;
 
-    /* A repeated request should have the same demand, so that it needs no new record. So the demand of a delete by
-     * time ends at front_end: timestamps never decrease, and no message after the first kept one can be older. */
+    /* A repeated request should have the same demand, so that it needs no new delete record. So the demand of a
+     * delete by time ends at before_kept: timestamps never decrease, and no message after the first kept one can be
+     * older. */
     if (view->row.deleted_count > 0)
-        *ret = demand_of(request, request->form == MSG_DELETE_BEFORE ? front_end : view->last_seq);
+        *ret = demand_of(request, request->form == MSG_DELETE_BEFORE ? before_kept : view->last_seq);
+
+    /* The time is no restriction if the demand is empty, or if all messages are older. 0 stands for "any time". */
     if (ret->last_seq == 0 || ret->before_ms > view->last_timestamp_ms)
         ret->before_ms = 0;
 
+    /* With has_plan, the request lists the ranges that an earlier preview has found, and these are to be deleted. */
     if (request->has_plan)
         return resolve_ranges(preview, request, why);
     if (!request->erase)
@@ -211,11 +232,11 @@ static enum err add_deleted_seqs(struct preview *preview, const struct msg_delet
 
     /* An erase must also purge the messages that were deleted earlier, which may still be in the files. */
     preview->count = 0;
-    return front_end == 0 ? OK : add_range(preview, 1, front_end, false, why);
+    return before_kept == 0 ? OK : add_range(preview, 1, before_kept, /* clamp */ false, why);
 }
 
-/* A channel without seqs may be a forgotten one. Sets *ret if the request asks for more of it than the earlier
- * requests, which its seal records (store/forgotten.h). */
+/* For a channel without seqs, which may be a forgotten one: sets *ret to the request's demand if the channel's seal
+ * does not cover it yet (store/forgotten.h). Otherwise leaves *ret unchanged. */
 static enum err find_demand_of_forgotten(const struct view *view, const struct msg_delete_request *request,
                                          struct delete_demand *ret, struct why *why)
 {
@@ -239,9 +260,9 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
         size += preview->ranges[i].end - preview->ranges[i].start + 1;
     enum err err = count_deleted(preview, &ret->already_deleted, why);
     if (err == OK)
-        err = first_visible_after(preview, &ret->first_seq, why);
+        err = find_first_remaining(preview, &ret->first_seq, why);
 
-    ret->logged = true;
+    ret->logged = true; /* the delete would write a delete record */
     ret->ranges = preview->ranges;
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;
@@ -254,6 +275,7 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     return err;
 }
 
+/* Does the work of msg_preview_delete in an open view. A delete that would be refused is reported in ret->err. */
 static enum err preview_delete(struct view *view, const struct msg_delete_request *request, struct arena *arena,
                                struct msg_delete_result *ret, struct why *why)
 {
@@ -272,9 +294,9 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     uint32_t capacity = MAX(request->ranges_count, 1);
     preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
     struct delete_demand demand = {0};
-    err = resolve(&preview, request, why);
+    err = resolve_request(&preview, request, why);
     if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = add_deleted_seqs(&preview, request, &demand, why);
+        err = complete_keep_or_before(&preview, request, &demand, why);
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};

@@ -2,15 +2,23 @@
 /*
  * msg_ask, which passes a struct msg_query to the function for its kind. Also msg_visit_changed, which lets other
  * modules read the recent changes (msg/recent.h).
+ *
+ * Terms:
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A query describes what to read from the rows of a slot. Its answer includes the applied index, the last log entry
+ *   that it reflects, if its kind reports one.
  */
 #include "msg/apply/state.h"
 #include "msg/jobs.h"
 
+/* The callback of the caller of msg_visit_changed. */
 struct change_listener {
     msg_on_changed *on_changed;
     void *arg;
 };
 
+/* The recent_visitor of msg_visit_changed: passes each change on to the caller's callback, and never stops the
+ * visit. */
 static bool report_change(void *arg, const struct recent_change *change)
 {
     const struct change_listener *listener = arg;
@@ -25,8 +33,8 @@ bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t 
 }
 
 /* Answers the kinds of queries that return a page of messages. */
-static enum err ask_found(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
-                          struct why *why)
+static enum err ask_for_page(struct msg *msg, const struct msg_query *query, struct arena *arena,
+                             struct msg_answer *ret, struct why *why)
 {
     enum err err;
     if (query->kind == MSG_QUERY_PAGE)
@@ -39,15 +47,17 @@ static enum err ask_found(struct msg *msg, const struct msg_query *query, struct
     return err;
 }
 
-static enum err ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
-                    struct why *why)
+/* Calls the function for the query's kind, which fills its own member of *ret. If that member has an applied index,
+ * also copies it to ret->applied_index. */
+static enum err dispatch_query(struct msg *msg, const struct msg_query *query, struct arena *arena,
+                               struct msg_answer *ret, struct why *why)
 {
     enum err err;
     switch ((enum msg_query_kind)query->kind) {
     case MSG_QUERY_PAGE:
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
-        return ask_found(msg, query, arena, ret, why);
+        return ask_for_page(msg, query, arena, ret, why);
     case MSG_QUERY_MESSAGE:
         return msg_get_message(msg, query->channel, query->number, arena, &ret->message, &ret->delete_index,
                                &ret->applied_index, why);
@@ -107,13 +117,13 @@ enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *a
                  struct why *why)
 {
     /* The text of an error goes into the answer too, and the caller's `why` may be NULL. */
-    struct why own = {.err = OK};
+    struct why local_why = {.err = OK};
     *ret = (struct msg_answer){.err = OK};
-    ret->err = ask(msg, query, arena, ret, &own);
+    ret->err = dispatch_query(msg, query, arena, ret, &local_why);
     if (ret->err == OK)
         return OK;
 
-    const char *text = own.text[0] != '\0' ? own.text : err_sentence(ret->err);
+    const char *text = local_why.text[0] != '\0' ? local_why.text : err_sentence(ret->err);
     ret->text = arena_copy(arena, bytes_of_string(text));
     return why_set(why, ret->err, "%s", text);
 }

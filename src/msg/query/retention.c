@@ -4,6 +4,24 @@
  * their own ttls, and the time of the next check. A check reads only a few rows: counts and bytes come from running
  * totals, ages from a binary search, and ttls from the ttl index. The dry runs of a rule and of lifting a hold make the
  * same plan, and count its messages.
+ *
+ * Terms:
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - The limits of a channel (max_age, max_messages, max_bytes, max_idle) say which of its oldest messages must go. They
+ *   come from its own settings, and from rules, which set limits for many channels.
+ * - A ttl is the time to live of one message. The ttl index has a row for each such message, by channel and time of
+ *   expiry. A delete leaves these rows, so a check "drops" the stale ones with a command of its own.
+ * - A channel is due when it needs its next check. A message expires a short grace period before it is due, so that one
+ *   delete can cover many messages.
+ * - A plan is the delete that the limits of one channel require now. This file changes nothing: the leader proposes the
+ *   commands that it returns.
+ * - A legal hold forbids all deletes in the channels that it covers. To lift it is to remove it. A dry run counts what
+ *   would be deleted.
+ * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
+ *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
+ *   the time and totals at the last seq. A visible message is one that is not deleted.
  */
 #include "msg/retention.h"
 
@@ -14,26 +32,27 @@
 #include "store/ttl.h"
 
 enum {
-    SCAN_ROWS = 2048,       /* the most channels that one call scans */
-    SCAN_CHANNELS = 256,    /* the most channels with limits or ttls that one call scans */
-    TTLS_OF_CHANNEL = 1000, /* the most ttl rows that one check of a channel handles */
+    SCAN_ROWS = 2048,        /* the most channels that one call scans */
+    SCAN_CHANNELS = 256,     /* the most channels with limits or ttls that one call scans */
+    CHANNEL_TTLS_MAX = 1000, /* the most ttl rows that one check of a channel handles */
     /* part of a call's limit on ttl rows that is reserved for each channel, so that one backlog cannot starve the
      * others */
     TTLS_RESERVED = 8,
     /* Larger deletes may be applied only in part (apply/delete.c), so the channel is then checked again at once. One
-     * command completely applies up to WHOLE_RANGES ranges without deleted seqs, or one range of up to WHOLE_SEQS
-     * seqs. */
-    WHOLE_RANGES = 500,
-    WHOLE_SEQS = 4000 /* see WHOLE_RANGES */
+     * command completely applies up to WHOLE_DELETE_RANGES ranges without deleted seqs, or one range of up to
+     * WHOLE_DELETE_SEQS seqs. */
+    WHOLE_DELETE_RANGES = 500,
+    WHOLE_DELETE_SEQS = 4000 /* see WHOLE_DELETE_RANGES */
 };
 
 /* ---- limits ------------------------------------------------------------------------------------ */
+/* The input and, after the blank line, the result of make_plan. */
 struct limits_plan {
     struct view *view; /* first_seq, last_seq and totals must be loaded */
     uint64_t now_ms;
     struct retention limits;
-    uint64_t restored_ms;
-    bool protects_imports;
+    uint64_t restored_ms;  /* of the last restore from a backup; see idle_since_ms */
+    bool protects_imports; /* a channel that was created or imported lately is not idle; see is_idle */
 
     uint64_t through_seq; /* delete messages up to this seq; 0: none */
     const char *reason;
@@ -41,19 +60,19 @@ struct limits_plan {
     uint64_t due_ms; /* when the first message that this plan keeps will have to be deleted */
 };
 
-static uint64_t count_of(const struct view *view)
+static uint64_t visible_count(const struct view *view)
 {
     return view->last_seq - view->row.deleted_count;
 }
 
-static uint64_t bytes_in(const struct view *view)
+static uint64_t visible_bytes(const struct view *view)
 {
     return view->totals.bytes - view->row.deleted_bytes;
 }
 
-/* Returns whether timestamp_ms is older than age_ms plus a grace period (retention_due_ms). If not, lowers *due_ms to
- * the time when it will be. */
-static bool is_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
+/* Returns whether timestamp_ms is older than age_ms plus the grace period (retention_due_ms). If not, lowers *due_ms
+ * to the time when it will be. */
+static bool check_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
 {
     uint64_t expires_ms = retention_due_ms(timestamp_ms, age_ms);
     if (expires_ms > now_ms)
@@ -61,9 +80,9 @@ static bool is_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint
     return expires_ms <= now_ms;
 }
 
-/* Extends the planned delete up to seq `through`. A delete for max_messages or max_bytes (is_by_size) applies only
- * while the channel has at least its current size, because another delete can make it unnecessary. A delete by age
- * needs no such condition. */
+/* Extends the planned delete up to seq `through`, unless it already goes that far. A delete for max_messages or
+ * max_bytes (is_by_size) gets a condition in planned_for: it applies only while the channel has at least its current
+ * size, because another delete can make it unnecessary. A delete by age needs no such condition. */
 static void plan_delete(struct limits_plan *plan, uint64_t through, const char *reason, bool is_by_size)
 {
     if (through <= plan->through_seq)
@@ -71,8 +90,8 @@ static void plan_delete(struct limits_plan *plan, uint64_t through, const char *
 
     plan->through_seq = through;
     plan->reason = reason;
-    plan->planned_for.messages = is_by_size ? count_of(plan->view) : 0;
-    plan->planned_for.bytes = is_by_size ? bytes_in(plan->view) : 0;
+    plan->planned_for.messages = is_by_size ? visible_count(plan->view) : 0;
+    plan->planned_for.bytes = is_by_size ? visible_bytes(plan->view) : 0;
 }
 
 static bool deletes_something(const struct limits_plan *plan)
@@ -81,20 +100,20 @@ static bool deletes_something(const struct limits_plan *plan)
 }
 
 /* Plans the delete for the limit max_messages. */
-static enum err by_count(struct limits_plan *plan, struct why *why)
+static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 {
-    uint64_t kept;
-    if (!retention_is_exceeded(count_of(plan->view), plan->limits.max_messages))
+    uint64_t oldest_kept;
+    if (!retention_is_exceeded(visible_count(plan->view), plan->limits.max_messages))
         return OK;
 
-    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &kept, why);
+    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &oldest_kept, why);
     if (err == OK)
-        plan_delete(plan, kept - 1, "max_messages", true);
+        plan_delete(plan, oldest_kept - 1, "max_messages", /* is_by_size */ true);
     return err;
 }
 
 /* Plans the delete for the limit max_age. */
-static enum err by_age(struct limits_plan *plan, struct why *why)
+static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 {
     struct view *view = plan->view;
     uint64_t age_ms = plan->limits.max_age_ms, end = 0;
@@ -104,23 +123,23 @@ static enum err by_age(struct limits_plan *plan, struct why *why)
     /* Shortcut: usually even the oldest message has not expired. If that message is damaged, go on: the binary search
      * may still succeed. */
     struct row_message first;
-    enum err read = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
-                                      &view->scratch, &first);
-    if (read == OK && !is_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
+    enum err read_err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
+                                          &view->scratch, &first);
+    if (read_err == OK && !check_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
-    if (read != OK && read != ERR_CORRUPT)
-        return view_fault(view, read, "a message", view->first_seq, why);
+    if (read_err != OK && read_err != ERR_CORRUPT)
+        return view_fault(view, read_err, "a message", view->first_seq, why);
 
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &end, why);
     if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
-    plan_delete(plan, end, "max_age", false);
+    plan_delete(plan, end, "max_age", /* is_by_size */ false);
     return err;
 }
 
-/* Finds the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes` payload bytes. No
- * message in [from, to] may be deleted. base is the running total of bytes at seq from - 1. */
+/* Finds by binary search the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes`
+ * payload bytes. No message in [from, to] may be deleted. base is the running total of bytes at seq from - 1. */
 static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t base, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
 {
@@ -153,90 +172,94 @@ struct breaks {
     uint64_t before, at_end, bytes;
 };
 
-static bool deleted_range_is_next(const struct breaks *at)
+static bool deleted_range_is_next(const struct breaks *breaks)
 {
-    if (!at->has_deleted_range)
+    if (!breaks->has_deleted_range)
         return false;
-    return !at->has_edit || store_iter_seq(at->deleted_ranges) < store_iter_seq(at->edits);
+    return !breaks->has_edit || store_iter_seq(breaks->deleted_ranges) < store_iter_seq(breaks->edits);
 }
 
-/* Moves to the next break. ERR_NOT_FOUND: there are no more. */
-static enum err next_break(struct view *view, struct breaks *at)
+/* Moves to the next break, a deleted range or an edited message, and sets its seqs and sizes in *breaks.
+ * ERR_NOT_FOUND: there are no more. */
+static enum err next_break(struct view *view, struct breaks *breaks)
 {
-    if (deleted_range_is_next(at)) {
-        const struct row_deleted *deleted_range = store_iter_deleted_row(at->deleted_ranges);
-        at->seqs = (struct range){deleted_range->start, deleted_range->end};
-        at->before = deleted_range->before_start.bytes;
-        at->at_end = deleted_range->at_end.bytes;
-        at->bytes = 0;
-        at->has_deleted_range = store_iter_next(at->deleted_ranges);
+    if (deleted_range_is_next(breaks)) {
+        const struct row_deleted *deleted_range = store_iter_deleted_row(breaks->deleted_ranges);
+        breaks->seqs = (struct range){deleted_range->start, deleted_range->end};
+        breaks->before = deleted_range->before_start.bytes;
+        breaks->at_end = deleted_range->at_end.bytes;
+        breaks->bytes = 0;
+        breaks->has_deleted_range = store_iter_next(breaks->deleted_ranges);
         return OK;
     }
 
-    if (!at->has_edit)
+    if (!breaks->has_edit)
         return ERR_NOT_FOUND;
     struct row_message row;
-    uint64_t seq = store_iter_seq(at->edits);
+    uint64_t seq = store_iter_seq(breaks->edits);
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 
-    at->seqs = (struct range){seq, seq};
-    at->bytes = row.body.payload.len;
-    at->at_end = row.totals.bytes;
+    breaks->seqs = (struct range){seq, seq};
+    breaks->bytes = row.body.payload.len;
+    breaks->at_end = row.totals.bytes;
 
     /* The running totals have the message's first size, which is its current size minus the edits' excess. */
-    at->before = at->at_end - at->bytes + row.edit.excess.bytes;
-    at->edits_count++;
-    at->has_edit = store_iter_next(at->edits);
+    breaks->before = breaks->at_end - breaks->bytes + row.edit.excess.bytes;
+    breaks->edits_count++;
+    breaks->has_edit = store_iter_next(breaks->edits);
     return OK;
 }
 
-/* Finds the lowest seq such that deleting up to it frees at least `excess` payload bytes; 0: none. To bound the work,
- * it stops after EDITS_MAX edited messages. It then returns the seq that it has reached, and sets *due_ms to 0, so that
- * the next check follows at once. */
-static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq, uint64_t *due_ms, struct why *why)
+/* Finds the lowest seq such that deleting up to it frees at least bytes_to_free payload bytes; 0: none. To bound the
+ * work, it stops after EDITS_MAX edited messages. It then returns the seq that it has reached, and sets *due_ms to
+ * 0, so that the next check follows at once. */
+static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, uint64_t *ret_seq, uint64_t *due_ms,
+                                    struct why *why)
 {
     enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
 
-    /* The messages between two breaks form a "run", whose size is the difference of two running totals. The current
-     * run begins at seq `from`, after the total `base`. */
-    struct breaks at = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, false)};
+    /* The messages between two breaks (deleted ranges or edited messages) form a "run", whose size is the difference
+     * of two running totals. The current run begins at seq `from`, after the total `base`. It ends at seq `to` with
+     * the total `total`, unless a break comes first. */
+    struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, /* descending */ false)};
     if (view->row.edited_count > 0)
-        at.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
-    at.has_deleted_range = store_iter_next(at.deleted_ranges);
-    at.has_edit = at.edits != NULL && store_iter_next(at.edits);
+        breaks.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
+    breaks.has_deleted_range = store_iter_next(breaks.deleted_ranges);
+    breaks.has_edit = breaks.edits != NULL && store_iter_next(breaks.edits);
 
     enum err err = OK;
     *ret_seq = 0;
     while (*ret_seq == 0) {
-        err = next_break(view, &at);
+        err = next_break(view, &breaks);
         if (err != OK)
             break;
 
-        uint64_t run = at.seqs.start > from ? at.before - base : 0;
-        if (run >= excess) { /* the run before this break frees enough */
-            to = at.seqs.start - 1;
-            total = at.before;
+        uint64_t run_bytes = breaks.seqs.start > from ? breaks.before - base : 0;
+        if (run_bytes >= bytes_to_free) { /* the run before this break frees enough */
+            to = breaks.seqs.start - 1;
+            total = breaks.before;
             break;
         }
 
-        if (run + at.bytes >= excess) {
-            *ret_seq = at.seqs.end;
-        } else if (at.edits_count == EDITS_MAX) {
-            *ret_seq = at.seqs.end;
+        /* If the run and the break together free enough, the delete ends with the break. */
+        if (run_bytes + breaks.bytes >= bytes_to_free) {
+            *ret_seq = breaks.seqs.end;
+        } else if (breaks.edits_count == EDITS_MAX) {
+            *ret_seq = breaks.seqs.end;
             *due_ms = 0;
         }
 
-        excess -= run + at.bytes;
-        from = at.seqs.end + 1;
-        base = at.at_end;
+        bytes_to_free -= run_bytes + breaks.bytes;
+        from = breaks.seqs.end + 1;
+        base = breaks.at_end;
     }
 
-    enum err of_deleted_ranges = store_iter_done(at.deleted_ranges), of_edits = store_iter_done(at.edits);
+    enum err ranges_err = store_iter_done(breaks.deleted_ranges), edits_err = store_iter_done(breaks.edits);
     if (err == OK || err == ERR_NOT_FOUND)
-        err = of_deleted_ranges != OK ? of_deleted_ranges : of_edits;
+        err = ranges_err != OK ? ranges_err : edits_err;
     if (err != OK) {
         *ret_seq = 0;
         return view_fault(view, err, "deleted ranges and edits", from, why);
@@ -246,26 +269,26 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
         return OK;
 
     /* The seq is inside the run from `from` to `to`. If the totals contradict that, msg_recompute will report it. */
-    if (from > to || total - base < excess)
+    if (from > to || total - base < bytes_to_free)
         return OK;
-    return find_in_run(view, from, to, base, excess, ret_seq, why);
+    return find_in_run(view, from, to, base, bytes_to_free, ret_seq, why);
 }
 
 /* Plans the delete for the limit max_bytes. */
-static enum err by_bytes(struct limits_plan *plan, struct why *why)
+static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
 {
-    uint64_t bytes = bytes_in(plan->view), end = 0;
+    uint64_t bytes = visible_bytes(plan->view), end = 0;
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
 
-    enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
-    plan_delete(plan, end, "max_bytes", true);
+    enum err err = find_seq_that_frees(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
+    plan_delete(plan, end, "max_bytes", /* is_by_size */ true);
     return err;
 }
 
 /* Returns the time since which the channel counts as idle, for the limit max_idle. That is never before the last
- * restore, which may have lost the channel's last messages. This holds even if the channel got a message after the
- * restore, because a sender can choose an old timestamp. */
+ * restore from a backup, which may have lost the channel's last messages. This holds even if the channel got a
+ * message after the restore, because a sender can choose an old timestamp. */
 static uint64_t idle_since_ms(const struct limits_plan *plan)
 {
     const struct view *view = plan->view;
@@ -277,17 +300,17 @@ static uint64_t idle_since_ms(const struct limits_plan *plan)
 static bool is_idle(struct limits_plan *plan)
 {
     uint64_t idle_ms = plan->limits.max_idle_ms;
-    if (idle_ms == 0 || !is_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms))
+    if (idle_ms == 0 || !check_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms))
         return false;
     if (!plan->protects_imports)
         return true;
 
     /* The old messages may be the first part of an import that is still running (MSG_IMPORT_MS). */
-    return is_due(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
+    return check_due(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
 }
 
-/* Plans the delete that the limits require now, and the time of the next check. The limit that deletes most gives
- * the reason. */
+/* Plans the delete that the limits require now, and the time of the next check. The limit that deletes most becomes
+ * the `reason` of the delete. */
 static enum err make_plan(struct limits_plan *plan, struct why *why)
 {
     const struct retention *limits = &plan->limits;
@@ -302,18 +325,19 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
 
     /* An idle channel loses all its messages. The delete applies only if no message has arrived since (last_seq). */
     if (is_idle(plan)) {
-        plan_delete(plan, view->last_seq, "max_idle", false);
+        plan_delete(plan, view->last_seq, "max_idle", /* is_by_size */ false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
     }
 
-    enum err err = by_age(plan, why);
+    enum err err = plan_max_age(plan, why);
     if (err == OK)
-        err = by_count(plan, why);
-    return err == OK ? by_bytes(plan, why) : err;
+        err = plan_max_messages(plan, why);
+    return err == OK ? plan_max_bytes(plan, why) : err;
 }
 
 /* ---- checking channels --------------------------------------------------------------------------- */
+/* The state of one call of msg_find_expired. */
 struct checker {
     const struct msg_expired_query *query;
     struct view view;
@@ -337,22 +361,23 @@ static struct command *add_command(struct checker *checker, struct msg_expired_c
     return &item->commands[item->commands_count++];
 }
 
-static struct delete_origin origin_for(const char *reason)
+static struct delete_origin retention_origin(const char *reason)
 {
     return (struct delete_origin){.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION),
                                   .reason = bytes_of_string(reason)};
 }
 
+/* Adds a DELETE command for a copy of `ranges` to the commands of a channel, and returns the command. */
 static struct command *add_delete(struct checker *checker, struct msg_expired_channel *item, const struct range *ranges,
                                   size_t count, const char *reason)
 {
-    const void *kept = arena_copy(checker->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
+    const void *ranges_copy = arena_copy(checker->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
     return add_command(checker, item,
                        (struct command){.kind = COMMAND_DELETE,
                                         .delete_ = {.channel = item->due.channel,
-                                                    .ranges = kept,
+                                                    .ranges = ranges_copy,
                                                     .ranges_count = (uint32_t)count,
-                                                    .origin = origin_for(reason)}});
+                                                    .origin = retention_origin(reason)}});
 }
 
 /* Adds the delete that the limits of the view's channel require, and sets the time of its next check. */
@@ -376,11 +401,11 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
     if (deletes_something(&plan)) {
         struct command *command =
             add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
-        command->flags = COMMAND_PLANNED;
+        command->flags = COMMAND_PLANNED; /* it applies only if the channel still matches planned_for */
         command->delete_.planned_for = plan.planned_for;
 
         /* A large delete may be applied only in part, so check again at once. */
-        if (plan.through_seq - view->first_seq >= WHOLE_SEQS)
+        if (plan.through_seq - view->first_seq >= WHOLE_DELETE_SEQS)
             item->due.due_ms = 0;
     }
     return OK;
@@ -393,7 +418,7 @@ struct ttl_walk {
     struct range deleted; /* the deleted range that was found last */
     struct ranges seqs;   /* of the expired messages */
     bool is_due;          /* delete `seqs` now: one of them is past its grace period, or too many rows are waiting */
-    uint32_t taken;
+    uint32_t rows_handled;
     enum err err;
     struct why *why;
 };
@@ -410,9 +435,9 @@ static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
     drops->rows = checker->drops;
 }
 
-/* Handles a row of the ttl index. An expired message is added to walk->seqs. If it is already deleted, its row is
- * dropped. A store_ttl_visitor. */
-static bool take_ttl(void *arg, const struct row_ttl *row)
+/* The store_ttl_visitor of check_ttls, which gets the rows in the order of their expiry. Adds an expired message to
+ * walk->seqs. If the message is already deleted, drops its row instead. Also lowers the time of the next check. */
+static bool check_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
     struct checker *checker = walk->checker;
@@ -428,16 +453,17 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
     }
 
     /* At the limit of this check, delete what was found, and check again at once. */
-    if (walk->taken == TTLS_OF_CHANNEL || checker->ttls >= checker->ttls_max) {
+    if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttls >= checker->ttls_max) {
         walk->is_due = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
 
-    walk->taken++;
+    walk->rows_handled++;
     checker->ttls++;
 
-    /* A delete does not remove the ttl rows of its messages. */
+    /* A delete does not remove the ttl rows of its messages. The deleted range that was found last often saves a
+     * search. */
     bool is_deleted = !checker->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
     if (!is_deleted)
         walk->err = view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->deleted, walk->why);
@@ -445,7 +471,7 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
         drop_ttl(walk, row);
     } else if (walk->err == OK) {
         ranges_add(&walk->seqs, row->seq, row->seq);
-        walk->is_due |= is_due(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
+        walk->is_due |= check_due(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
@@ -463,14 +489,17 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     /* The walk lowers ttl_from_ms to the first row that it finds. After an error, the old value stays. */
     item->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.seqs);
-    enum err err = store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, from_ms, take_ttl, &walk);
-    err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", 0, why);
+    enum err err =
+        store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, from_ms, check_ttl_row, &walk);
+    err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
 
     if (walk.is_due && walk.seqs.count > 0)
         add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
-    if (walk.is_due && walk.seqs.count > WHOLE_RANGES)
+
+    /* A delete of so many ranges may be applied only in part, so check again at once: ttl_from_ms is in the past. */
+    if (walk.is_due && walk.seqs.count > WHOLE_DELETE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
     return err;
@@ -484,8 +513,9 @@ static enum err note_damage(struct msg_expired_channel *item, enum err err)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks the limits and the ttls of the view's channel. Damage that stops one of the two does not stop the other. A
- * held channel is never due: lifting the hold changes the rules, which starts a scan of the slot. */
+/* Checks the limits and the ttls of the view's channel. Damaged rows that stop one of these two checks do not stop
+ * the other. A channel under a legal hold is never due: lifting the hold changes the rules, which starts a scan of
+ * the slot. reads_ttls is false if the channel is known to have no ttl rows. */
 static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
                               struct why *why)
 {
@@ -508,7 +538,7 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     return err;
 }
 
-/* Appends a channel to the result, with no check due so far. */
+/* Appends a channel to the result, with no check due so far. ttl_from_ms: no ttl row of the channel expires earlier. */
 static struct msg_expired_channel *add_item(struct checker *checker, struct channel channel, uint64_t ttl_from_ms)
 {
     struct msg_expired *ret = checker->ret;
@@ -527,6 +557,7 @@ struct next_ttls {
     struct channel channel;
 };
 
+/* Sets *ret to the first channel after `after` that has rows in the ttl index. An error is left in ret->err. */
 static void find_next_ttls(const struct view *view, struct channel after, struct arena *arena, struct next_ttls *ret)
 {
     ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, arena, &ret->channel);
@@ -555,7 +586,7 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct n
 }
 
 /* Checks the next channels of the slot, and sets ret->next if more may follow. */
-static enum err scan(struct checker *checker, struct why *why)
+static enum err scan_channels(struct checker *checker, struct why *why)
 {
     struct view *view = &checker->view;
     struct msg_expired *ret = checker->ret;
@@ -566,8 +597,8 @@ static enum err scan(struct checker *checker, struct why *why)
     find_next_ttls(view, checker->query->after, checker->arena, &next);
 
     enum err err = OK;
-    for (uint32_t rows = 1; err == OK && store_iter_next(iter); rows++) {
-        struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), 0);
+    for (uint32_t channels_read = 1; err == OK && store_iter_next(iter); channels_read++) {
+        struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), /* ttl_from_ms */ 0);
         view->channel = item->due.channel;
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
@@ -577,16 +608,18 @@ static enum err scan(struct checker *checker, struct why *why)
         if (item->due.due_ms == MSG_NEVER && !item->is_damaged)
             ret->count--;
 
-        if (rows == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
+        /* The first query->count channels of the result were asked for by name, and do not count towards
+         * SCAN_CHANNELS. */
+        if (channels_read == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
             break;
         }
     }
 
-    enum err done = store_iter_done(iter);
-    ret->has_damage = done == ERR_CORRUPT;
-    if (err == OK && done != OK && !ret->has_damage)
-        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    enum err iter_err = store_iter_done(iter);
+    ret->has_damage = iter_err == ERR_CORRUPT;
+    if (err == OK && iter_err != OK && !ret->has_damage)
+        return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
     return err;
 }
 
@@ -605,23 +638,25 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
         struct msg_expired_channel *item =
             add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
 
-        /* Leave some of the ttl rows for each channel that follows. */
+        /* One command can drop DROP_TTLS_MAX ttl rows. Reserve some of them for each channel that follows, but at
+         * most half. */
         checker.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         err = view_move(view, item->due.channel, why);
-        err = err == OK ? check_channel(&checker, item, true, why) : note_damage(item, err);
+        err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : note_damage(item, err);
     }
 
     if (err == OK && query->scans)
-        err = scan(&checker, why);
+        err = scan_channels(&checker, why);
     view_close(view);
     return err;
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
-/* Adds what the rule would delete in one channel to *ret. It ignores the delay that protects a freshly imported channel
- * from max_idle, because the rule would delete those messages later, without another dry run. */
-static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
-                              struct why *why)
+/* For the dry run of a rule: adds the messages that the rule would delete in the view's channel to *ret. It ignores
+ * the delay that protects a freshly imported channel from max_idle, because the rule would delete those messages
+ * later, without another dry run. */
+static enum err count_rule_in_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
+                                      struct why *why)
 {
     struct limits_plan plan = {
         .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
@@ -630,7 +665,7 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
         return err;
 
     uint64_t count;
-    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, &(uint64_t){0}, why);
+    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, /* steps */ &(uint64_t){0}, why);
     if (holds_covering(&ret->rules.holds, view->channel) != NULL) {
         ret->held_messages += count;
     } else {
@@ -641,33 +676,34 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
 }
 
 /* Counts what the rule would delete in the next channels that it matches. Sets ret->next if more may follow. */
-static enum err count_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
-                               struct msg_rules *ret, struct why *why)
+static enum err count_rule_in_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
+                                       struct msg_rules *ret, struct why *why)
 {
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(query->rule.channel_type),
                             query->rule.channel_prefix, query->after);
 
     enum err err = OK;
-    for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
+    for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
         struct channel channel = store_iter_channel(iter);
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
             break; /* an id equal to the prefix sorts before all longer ids */
 
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
-            err = count_channel(view, query, ret, why);
-        if (rows == SCAN_CHANNELS)
+            err = count_rule_in_channel(view, query, ret, why);
+        if (channels_read == SCAN_CHANNELS)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
     return err;
 }
 
 /* ---- the dry run of lifting a hold --------------------------------------------------------------- */
+/* The state of one query that counts what would be deleted if a legal hold were lifted. */
 struct lift_count {
     struct view *view;
     const struct msg_rules_query *query;
@@ -698,7 +734,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* The next query continues at a time, so rows with the same time stay together. */
+    /* At the limit of one query, stop. The next query continues at a time of expiry, so stop only where that time
+     * changes. */
     if (lift->ttls >= SCAN_ROWS && row->expires_ms != count->last_ms) {
         count->stop_ms = row->expires_ms;
         return false;
@@ -715,8 +752,12 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     return count->err == OK;
 }
 
-/* Counts what check_channel would delete in the view's channel, whose row is loaded. Like count_channel, it ignores the
- * delay for imports. `place` says what earlier queries have counted there. */
+/* Counts what check_channel would delete in the view's channel if the hold were lifted. The channel row must be
+ * loaded. It ignores the delay that protects a freshly imported channel from max_idle, because those messages would
+ * be deleted later.
+ *
+ * `place` is zero unless an earlier query has stopped within this channel's ttl rows. It then says where to
+ * continue. */
 static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,
                                      struct why *why)
 {
@@ -738,13 +779,15 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     if (err == OK)
         err = make_plan(&plan, why);
     if (err == OK && place.from_ms == 0 && deletes_something(&plan))
-        err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages, &(uint64_t){0}, why);
+        err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages, /* steps */ &(uint64_t){0},
+                         why);
 
+    /* Add the messages with an expired ttl among those that the limits keep. */
     struct ttl_count ttls = {.lift = lift, .through_seq = plan.through_seq, .why = why};
     if (err == OK && reads_ttls && plan.through_seq < view->last_seq) {
         err =
             store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, place.from_ms, count_ttl, &ttls);
-        err = err == OK ? ttls.err : view_fault(view, err, "the index of ttls", 0, why);
+        err = err == OK ? ttls.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
     }
 
     messages += ttls.messages;
@@ -755,7 +798,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     return err;
 }
 
-/* Counts the channels after query->after, until it has done the work of one query. */
+/* Counts what lifting the hold would delete in the channels after query->after. Sets ret->next if it stops early:
+ * after SCAN_CHANNELS channels, or within the ttl rows of one. */
 static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 {
     struct view *view = lift->view;
@@ -768,28 +812,28 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     find_next_ttls(view, lift->query->after, lift->arena, &next);
 
     enum err err = OK;
-    for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
+    for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
         view->channel = store_iter_channel(iter);
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
         err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next), (struct msg_ttl_place){0}, why);
-        if (rows == SCAN_CHANNELS || ret->ttls.from_ms != 0)
+        if (channels_read == SCAN_CHANNELS || ret->ttls.from_ms != 0)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return why_set(why, done, "cannot list the channels of slot %u", view->slot);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
     return err;
 }
 
-/* Counts the messages that would be deleted without the hold query->lifted. */
+/* Counts the messages that would be deleted without the legal hold whose name is query->lifted. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
     const struct holds *holds = &ret->rules.holds;
     bool exists;
-    uint32_t at = holds_find(holds, query->lifted, &exists);
+    uint32_t hold_index = holds_find(holds, query->lifted, &exists);
     if (!exists)
         return OK; /* the hold keeps nothing in this slot */
 
@@ -797,15 +841,16 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
                               .query = query,
                               .arena = arena,
                               .ret = ret,
-                              .filter = hold_filter(&holds->items[at]),
-                              .others = holds_without(holds, at, arena)};
+                              .filter = hold_filter(&holds->items[hold_index]),
+                              .others = holds_without(holds, hold_index, arena)};
     if (query->ttls.from_ms == 0 || query->after.id.len == 0)
         return count_lifted_channels(&lift, why);
 
-    /* The previous query has stopped within a channel. */
+    /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that
+     * channel. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move(view, query->after, why);
-    return err == OK && view->exists ? count_lifted_channel(&lift, true, query->ttls, why) : err;
+    return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttls, why) : err;
 }
 
 enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,
@@ -820,7 +865,7 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
     err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
     if (err == OK && query != NULL) {
         if (query->counts)
-            err = count_channels(&view, query, arena, ret, why);
+            err = count_rule_in_channels(&view, query, arena, ret, why);
         else if (query->lifted.len > 0)
             err = count_lifted(&view, query, arena, ret, why);
     }

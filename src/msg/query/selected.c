@@ -5,6 +5,16 @@
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
  * seqs, so the search in a channel ends at the first message that reaches below_index or before_ms.
+ *
+ * Terms:
+ * - A selection is the conditions by which a delete job or a query chooses messages in many channels: users, channels
+ *   and a time.
+ * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A user row says that a user has written in a channel. These rows form the index of users.
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - A legal hold forbids all deletes in the channels that it covers.
+ * - A query does a limited amount of work. If its answer has `more`, the next query continues at `next` and next_seq.
  */
 #include <stdlib.h>
 
@@ -28,12 +38,12 @@ struct selected_search {
     struct msg_message *messages; /* of the current channel */
     struct range *ranges;
     uint32_t messages_capacity, ranges_capacity;
-    uint64_t rows, found, bytes;
-    bool wants_names; /* list the selected channels only, without reading messages */
+    uint64_t rows, found, bytes; /* so far: messages and channels examined, messages selected, and their size */
+    bool lists_channels_only;    /* list the selected channels only, without reading messages */
 };
 
-/* Prepares a new iterator for the query, and returns it. */
-static struct store_iter *begin_iter(const struct selected_search *walk, struct store_iter *iter)
+/* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with end_iter. */
+static struct store_iter *allow_damage(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
         store_iter_skip_damaged(iter);
@@ -49,6 +59,8 @@ static enum err end_iter(const struct selected_search *walk, struct store_iter *
     return is_skipped ? OK : err;
 }
 
+/* Whether the query has reached its limit on examined rows, selected messages or bytes. In the query, 0 means the
+ * default, or for `limit` no limit. */
 static bool is_full(const struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -59,7 +71,7 @@ static bool is_full(const struct selected_search *walk)
 }
 
 /* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
-static bool is_past(const struct msg_selection_query *query, const struct row_message *row)
+static bool is_too_new(const struct msg_selection_query *query, const struct row_message *row)
 {
     if (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index)
         return true;
@@ -112,6 +124,7 @@ static bool add_message(struct selected_search *walk, struct msg_selected_channe
     return true;
 }
 
+/* Appends a channel to the answer, which keeps the pointers in it. */
 static void add_channel(struct selected_search *walk, struct msg_selected_channel channel)
 {
     struct msg_selected *ret = walk->ret;
@@ -140,7 +153,8 @@ static enum err open_deleted_ranges(const struct selected_search *walk, struct c
     return err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : err;
 }
 
-/* Reads the messages of a channel from seq on. If it stops early, sets `more`. */
+/* Reads the messages of the channel `name` from seq on, and adds the selected ones to the answer. If the answer is
+ * full before their end, sets `more` and the place at which to continue. */
 static enum err walk_messages(struct selected_search *walk, struct channel name, uint64_t seq)
 {
     struct msg_selected *ret = walk->ret;
@@ -157,11 +171,11 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (err != OK)
         return err;
 
-    struct store_iter *iter = begin_iter(
-        walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
+    struct store_iter *iter = allow_damage(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot,
+                                                                     name, seq, MSG_SEQ_MAX, /* descending */ false));
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
-        if (is_past(walk->query, row))
+        if (is_too_new(walk->query, row))
             break;
 
         bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
@@ -181,11 +195,12 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 
     /* Damage in the deleted ranges is ignored, as in open_deleted_ranges. */
     err = end_iter(walk, iter);
-    enum err closed = deleted_ranges_close(&deleted_ranges);
-    return err == OK && closed != ERR_CORRUPT ? closed : err;
+    enum err ranges_err = deleted_ranges_close(&deleted_ranges);
+    return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
 }
 
-/* Counts a selected channel if only a legal hold keeps a job from forgetting it. */
+/* For a query that counts what a job with forget_channels would remove: such a job also removes the channels that
+ * are empty. Counts the channel in held_empty_channels if it is empty, but a legal hold keeps it. */
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
@@ -195,7 +210,7 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
         return OK;
 
     struct store_iter *iter =
-        store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, false);
+        store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, /* descending */ false);
     bool is_empty = !store_iter_next(iter);
     if (is_empty)
         walk->ret->held_empty_channels++;
@@ -203,7 +218,7 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
 }
 
 /* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
-static enum err visit(struct selected_search *walk, struct channel channel, uint64_t first_seq)
+static enum err visit_channel(struct selected_search *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_selected *ret = walk->ret;
     walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
@@ -211,7 +226,7 @@ static enum err visit(struct selected_search *walk, struct channel channel, uint
     bool is_selected = selection_has_channel(&walk->query->selection, channel);
     enum err err = OK;
     if (is_selected) {
-        if (walk->wants_names)
+        if (walk->lists_channels_only)
             add_channel(walk, (struct msg_selected_channel){.channel = channel});
         else
             err = walk_messages(walk, channel, first_seq);
@@ -228,7 +243,7 @@ static enum err visit(struct selected_search *walk, struct channel channel, uint
     return err;
 }
 
-static struct channel keep_channel(const struct selected_search *walk, const struct store_iter *iter)
+static struct channel copy_iter_channel(const struct selected_search *walk, const struct store_iter *iter)
 {
     struct channel channel = store_iter_channel(iter);
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
@@ -241,14 +256,14 @@ static enum err walk_all_channels(struct selected_search *walk)
     const struct selection *selection = &query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     struct store_iter *iter =
-        begin_iter(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
-                                             type_filter_get(selection->channel_type), prefix, query->next));
+        allow_damage(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
+                                               type_filter_get(selection->channel_type), prefix, query->next));
 
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
-        err = visit(walk, keep_channel(walk, iter), 1);
-    enum err done = end_iter(walk, iter);
-    return err == OK ? done : err;
+        err = visit_channel(walk, copy_iter_channel(walk, iter), /* first_seq */ 1);
+    enum err iter_err = end_iter(walk, iter);
+    return err == OK ? iter_err : err;
 }
 
 /* The channels in which one user has written. */
@@ -259,7 +274,7 @@ struct user_rows {
 };
 
 /* Moves to the user's next channel. After the last one, closes the iterator. */
-static enum err next_row(const struct selected_search *walk, struct user_rows *rows)
+static enum err next_user_row(const struct selected_search *walk, struct user_rows *rows)
 {
     struct bytes from_uid;
     if (store_iter_next(rows->iter)) {
@@ -283,7 +298,7 @@ static bool sorts_before(struct channel a, struct channel b)
 }
 
 /* Returns the user whose current channel comes first; NULL if all rows were read. */
-static const struct user_rows *first_of(const struct user_rows *users, uint32_t count)
+static const struct user_rows *user_with_lowest_channel(const struct user_rows *users, uint32_t count)
 {
     const struct user_rows *first = NULL;
     for (const struct user_rows *at = users; at < users + count; at++) {
@@ -295,7 +310,8 @@ static const struct user_rows *first_of(const struct user_rows *users, uint32_t 
     return first;
 }
 
-/* Merges the rows of the users, so that a channel is read once however many of them have written in it. */
+/* Visits the channels in which the selection's users have written, in ascending order. It merges the user rows of
+ * all these users, so that a channel is read once however many of them have written in it. */
 static enum err walk_channels_of_users(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -306,34 +322,34 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     /* Open an iterator for each user who has a row left. */
     for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
         users[count].iter =
-            begin_iter(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
-        err = next_row(walk, &users[count]);
+            allow_damage(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
+        err = next_user_row(walk, &users[count]);
         if (users[count].iter != NULL)
             count++;
     }
 
     /* Visit the lowest channel, from the first message that any of the users has in it. */
     while (err == OK && !walk->ret->more) {
-        const struct user_rows *first = first_of(users, count);
+        const struct user_rows *first = user_with_lowest_channel(users, count);
         if (first == NULL)
             break;
 
-        struct channel channel = keep_channel(walk, first->iter);
+        struct channel channel = copy_iter_channel(walk, first->iter);
         uint64_t first_seq = first->first_seq;
         for (uint32_t i = 0; err == OK && i < count; i++) {
             if (users[i].iter != NULL && channel_is_equal(users[i].channel, channel)) {
                 first_seq = MIN(first_seq, users[i].first_seq);
-                err = next_row(walk, &users[i]);
+                err = next_user_row(walk, &users[i]);
             }
         }
         if (err == OK)
-            err = visit(walk, channel, first_seq);
+            err = visit_channel(walk, channel, first_seq);
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        enum err done = end_iter(walk, users[i].iter);
+        enum err iter_err = end_iter(walk, users[i].iter);
         if (err == OK)
-            err = done;
+            err = iter_err;
     }
     free(users);
     return err;
@@ -344,6 +360,8 @@ static enum err walk_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     enum err err = OK;
+
+    /* walk->users is a set: its values only need to differ from NULL. */
     if (query->selection.from_uid.len > 0)
         walk->users = map_new();
     for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
@@ -351,7 +369,7 @@ static enum err walk_channels(struct selected_search *walk)
 
     /* Finish the channel in which the previous answer has ended. query->next can come from a client, so check that
      * it is selected. */
-    bool continues = !walk->wants_names && query->next.id.len > 0;
+    bool continues = !walk->lists_channels_only && query->next.id.len > 0;
     if (continues && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
 
@@ -370,9 +388,10 @@ enum err view_list_selected(const struct view *view, const struct msg_selection_
                                                    .snapshot = view->snapshot,
                                                    .arena = arena,
                                                    .ret = ret,
-                                                   .wants_names = true});
+                                                   .lists_channels_only = true});
 }
 
+/* The store_job_visitor of read_is_blocked. It is called only for a job that blocks the user, and one is enough. */
 static bool set_blocked(void *selected, const struct job_entry *entry)
 {
     (void)entry;
@@ -380,8 +399,8 @@ static bool set_blocked(void *selected, const struct job_entry *entry)
     return false;
 }
 
-/* Sets is_blocked if the selection has a single user, and a job blocks that user. */
-static enum err read_block(const struct selected_search *walk)
+/* Sets is_blocked in the answer if the selection has a single user, and a delete job blocks that user from sending. */
+static enum err read_is_blocked(const struct selected_search *walk)
 {
     const struct selection *selection = &walk->query->selection;
     if (selection_count_users(selection) != 1 || selection->from_uid.len > MESSAGE_FROM_UID_MAX_BYTES)
@@ -401,9 +420,9 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
 
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
-        err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, NULL);
+        err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL);
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_block(&walk);
+        err = read_is_blocked(&walk);
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);

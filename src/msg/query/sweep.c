@@ -10,6 +10,18 @@
  *
  * Every step has its own snapshot. That is enough, because a deleted message never returns, and a new one gets a higher
  * seq than all earlier ones, even if the channel was forgotten in between.
+ *
+ * Terms:
+ * - A sweep finds the users who have no message left in a channel, in all channels of a slot (a shard of the channels).
+ *   It runs in steps, each of which does a limited amount of work.
+ * - A user row says that a user has written in a channel, and at which seq (message number) first. A DROP_SENDERS
+ *   command first marks such a row as idle. A later one removes it, once the deletes of the user's messages have left
+ *   the delete log and the files of all nodes.
+ * - The window is the part of the user rows that is in memory, sorted by channel.
+ * - A candidate is "unseen" while no message of that user was found.
+ * - A channel is "left out" if the sweep must not or need not change any of its user rows.
+ * - A legal hold forbids all deletes in the channels that it covers.
+ * - A view (view.h) is the state of one channel in one snapshot of the store.
  */
 #include "msg/sweep.h"
 
@@ -19,7 +31,8 @@
 #include "msg/query/sweep_window.h"
 #include "msg/query/view.h"
 
-/* A step may do this much work. The unit is one row of an iterator. */
+/* A step may do STEP_WORK units of work. A row of an iterator is one unit, a lookup or a new iterator is LOOKUP_WORK
+ * units, and PAYLOAD_BYTES_PER_WORK bytes of a payload are one more. */
 enum { STEP_WORK = 4000, LOOKUP_WORK = 8, PAYLOAD_BYTES_PER_WORK = 1024 };
 
 /* The channel that the sweep is examining. */
@@ -52,18 +65,19 @@ struct step {
     struct msg_swept *ret;
 };
 
-static struct channel name_of(const struct swept_channel *channel)
+static struct channel channel_name(const struct swept_channel *channel)
 {
     return (struct channel){channel->type, buf_bytes(&channel->id)};
 }
 
 /* Whether the next row of the window belongs to the current channel. */
-static bool has_next_row(const struct msg_sweep *sweep)
+static bool has_row_of_channel(const struct msg_sweep *sweep)
 {
     const struct window_row *next = window_peek(&sweep->window);
-    return next != NULL && channel_is_equal(next->channel, name_of(&sweep->current));
+    return next != NULL && channel_is_equal(next->channel, channel_name(&sweep->current));
 }
 
+/* Starts on the channel `name`, with no candidates yet. add_candidate lowers next_seq. */
 static void begin_channel(struct swept_channel *channel, struct channel name)
 {
     *channel = (struct swept_channel){.type = name.type, .unseen = map_new(), .next_seq = MSG_SEQ_MAX};
@@ -82,21 +96,25 @@ static void end_channel(struct swept_channel *channel)
 
 /* ---- stage 1: the candidates ------------------------------------------------------------------ */
 
-/* Sets *ret to whether a command might change the row. removable: see senders_find_removable. */
-static enum err is_candidate(struct step *step, const struct window_row *sender, uint64_t removable, bool *ret)
+/* Sets *ret to whether a command might mark or remove the user row of `sender`. removable_index: an idle row may be
+ * removed if it was marked up to this log index (senders_find_removable). */
+static enum err check_candidate(struct step *step, const struct window_row *sender, uint64_t removable_index, bool *ret)
 {
     struct view *view = &step->view;
     const struct row_user_channel *row = &sender->row;
     *ret = false;
+
+    /* If the channel's id contains the user's name, removing the row would hide nothing. */
     if (sender_is_in_id(sender->channel, sender->from_uid))
         return OK;
 
     if (row->is_idle) {
-        *ret = row->idle_index <= removable;
+        *ret = row->idle_index <= removable_index;
         return OK;
     }
 
-    /* The row stays while the user's first message does. The channel row often tells that without a read. */
+    /* The row stays while the user's first message does. The channel row often tells without a read whether it is
+     * deleted: all seqs up to first_deleted_end are. */
     if (row->first_seq <= view->row.first_deleted_end) {
         *ret = true;
         return OK;
@@ -111,6 +129,7 @@ static enum err is_candidate(struct step *step, const struct window_row *sender,
     return *ret ? OK : err;
 }
 
+/* Takes ownership of `sender`. The search for messages must begin at that user's first seq, or earlier. */
 static void add_candidate(struct swept_channel *channel, struct window_row *sender)
 {
     channel->candidates =
@@ -124,23 +143,23 @@ static void add_candidate(struct swept_channel *channel, struct window_row *send
 static enum err choose_candidates(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
-    uint64_t removable = 0;
-    bool knows_removable = false;
+    uint64_t removable_index = 0;
+    bool has_removable_index = false;
     enum err err = OK;
 
-    for (; err == OK && step->work < STEP_WORK && has_next_row(sweep); step->work++) {
+    for (; err == OK && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++) {
         struct window_row *sender = window_take(&sweep->window);
 
-        /* Only an idle row needs `removable`, which costs a read. */
-        if (sender->row.is_idle && !knows_removable) {
-            err = senders_find_removable(view_rows(&step->view), &step->state, &removable);
-            knows_removable = true;
+        /* Only an idle row needs `removable_index`, which costs a read. */
+        if (sender->row.is_idle && !has_removable_index) {
+            err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
+            has_removable_index = true;
             step->work += LOOKUP_WORK;
         }
 
         bool is_chosen = false;
         if (err == OK)
-            err = is_candidate(step, sender, removable, &is_chosen);
+            err = check_candidate(step, sender, removable_index, &is_chosen);
         if (is_chosen)
             add_candidate(&sweep->current, sender);
         else
@@ -151,7 +170,8 @@ static enum err choose_candidates(struct step *step)
 
 /* ---- stage 2: the messages -------------------------------------------------------------------- */
 
-/* Reads messages from next_seq on. Sets *ret_is_at_end if it has reached the end of the channel. */
+/* Reads the channel's messages from next_seq on, and removes their senders from the unseen candidates, until none is
+ * left or the step has done its work. Sets *ret_is_at_end if it has reached the end of the channel. */
 static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
@@ -159,7 +179,7 @@ static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
     struct deleted_ranges deleted;
     deleted_ranges_open(&deleted, view_rows(view), (struct range){channel->next_seq, MSG_SEQ_MAX});
     struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel,
-                                                  channel->next_seq, MSG_SEQ_MAX, false);
+                                                  channel->next_seq, MSG_SEQ_MAX, /* descending */ false);
 
     *ret_is_at_end = false;
     while (step->work < STEP_WORK && map_count(channel->unseen) > 0) {
@@ -171,21 +191,22 @@ static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
         (void)map_remove(channel->unseen, message->from_uid);
         step->work += 1 + message->payload.len / PAYLOAD_BYTES_PER_WORK;
     }
-    step->work += 2 * LOOKUP_WORK;
+    step->work += 2 * LOOKUP_WORK; /* for the two iterators */
 
-    enum err err = store_iter_done(iter), closed = deleted_ranges_close(&deleted);
-    return err == OK ? closed : err;
+    enum err err = store_iter_done(iter), ranges_err = deleted_ranges_close(&deleted);
+    return err == OK ? ranges_err : err;
 }
 
 /* ---- stage 3: the commands -------------------------------------------------------------------- */
 
-/* Lists the next candidates in a command. All messages of the step's snapshot must have been read. */
+/* Puts the next candidates that are still unseen into the step's command. All messages of the channel in the step's
+ * snapshot must have been read. */
 static enum err list_candidates(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
     struct swept_channel *channel = &sweep->current;
     struct view *view = &step->view;
-    enum err err = view_load_bounds(view, NULL);
+    enum err err = view_load_bounds(view, /* why */ NULL);
     if (err != OK)
         return err;
 
@@ -198,7 +219,8 @@ static enum err list_candidates(struct step *step)
         if (map_find(channel->unseen, name) == NULL)
             continue;
 
-        /* A job may have erased the user since the window was filled. Then the name must not enter the log again. */
+        /* A delete job may have removed the user's rows since the window was filled. Then the name must not enter
+         * the Raft log again. */
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
                                      &(struct row_user_channel){0});
         if (err == OK)
@@ -210,6 +232,8 @@ static enum err list_candidates(struct step *step)
     step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, count};
     step->work = STEP_WORK; /* a step has one command at most */
     channel->listed = listed;
+
+    /* There is no command for the caller to propose and confirm, so remove these candidates now. */
     if (count == 0)
         msg_sweep_confirm(sweep);
     return OK;
@@ -227,12 +251,12 @@ void msg_sweep_confirm(struct msg_sweep *sweep)
 
 /* ---- steps ------------------------------------------------------------------------------------ */
 
-/* Continues with the stages of the current channel. */
+/* Continues with the three stages for the current channel, as far as the work of this step allows. */
 static enum err examine_channel(struct step *step)
 {
     struct swept_channel *channel = &step->sweep->current;
     struct view *view = &step->view;
-    enum err err = view_move(view, name_of(channel), NULL);
+    enum err err = view_move(view, channel_name(channel), /* why */ NULL);
     if (err != OK)
         return err;
 
@@ -245,7 +269,7 @@ static enum err examine_channel(struct step *step)
     err = choose_candidates(step);
     if (err != OK)
         return err;
-    if (has_next_row(step->sweep)) /* the next step continues to choose */
+    if (has_row_of_channel(step->sweep)) /* the next step continues to choose */
         return OK;
     if (map_count(channel->unseen) == 0)
         return OK;
@@ -263,12 +287,12 @@ static enum err examine_window(struct step *step)
 
     while (step->work < STEP_WORK) {
         /* Discard the rows of a channel that is left out. */
-        for (; channel->is_left_out && step->work < STEP_WORK && has_next_row(sweep); step->work++)
+        for (; channel->is_left_out && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++)
             free(window_take(&sweep->window));
 
         /* When nothing is left to do in the current channel, go on to the next one, or to the next window. */
         bool has_candidates = channel->id.len > 0 && !channel->is_left_out && map_count(channel->unseen) > 0;
-        if (!has_candidates && !has_next_row(sweep)) {
+        if (!has_candidates && !has_row_of_channel(sweep)) {
             end_channel(channel);
             if (window_peek(&sweep->window) == NULL) {
                 step->ret->is_done = !window_advance(&sweep->window);
@@ -288,19 +312,21 @@ static enum err examine_window(struct step *step)
     return OK;
 }
 
-static enum err examine(struct msg_sweep *sweep, struct msg_swept *ret)
+/* Makes one step with a filled window: takes a snapshot, reads the slot's state and legal holds, and examines
+ * channels. */
+static enum err examine_in_snapshot(struct msg_sweep *sweep, struct msg_swept *ret)
 {
     struct step step = {.sweep = sweep, .ret = ret};
-    enum err err = view_open_slot(sweep->msg, sweep->slot, &step.view, NULL);
+    enum err err = view_open_slot(sweep->msg, sweep->slot, &step.view, /* why */ NULL);
     if (err != OK)
         return err;
     ret->applied_index = step.view.applied.index;
 
     struct arena arena;
     arena_init(&arena);
-    err = slot_read_state(step.view.store, step.view.snapshot, sweep->slot, &step.state, NULL);
+    err = slot_read_state(step.view.store, step.view.snapshot, sweep->slot, &step.state, /* why */ NULL);
     if (err == OK)
-        err = view_read_holds(&step.view, &arena, &step.holds, NULL);
+        err = view_read_holds(&step.view, &arena, &step.holds, /* why */ NULL);
     if (err == OK)
         err = examine_window(&step);
 
@@ -312,9 +338,11 @@ static enum err examine(struct msg_sweep *sweep, struct msg_swept *ret)
 enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct why *why)
 {
     *ret = (struct msg_swept){0};
+
+    /* If the caller has not confirmed the last command, its candidates are listed again. */
     sweep->current.listed = 0;
 
-    enum err err = sweep->window.is_filled ? examine(sweep, ret)
+    enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);
     return err == OK ? OK : why_set(why, err, "cannot read the senders of slot %u", sweep->slot);
 }

@@ -5,6 +5,11 @@
  * The keys of the index begin with the user. So one pass reads all of it, and keeps a "window": the lowest rows in the
  * order of channel and user that no earlier window has had. A heap with the highest row on top tells which row to drop
  * when a lower one is found. It also returns the rows in order afterwards, so no step has to sort them all.
+ *
+ * Terms:
+ * - The index of users has a row for each channel in which a user has written. A sweep (sweep.c) needs these rows
+ *   channel by channel, to find the users who have no message left.
+ * - A pass is one read of the whole index. It fills one window, over several calls of window_fill.
  */
 #include "msg/query/sweep_window.h"
 
@@ -16,6 +21,7 @@
 /* Windows grow so that a slot needs only about this many passes. Otherwise the cost would be quadratic. */
 enum { PASSES = 16 };
 
+/* Copies a row and its two names into one allocation, which the caller frees. */
 static struct window_row *copy_row(const struct window_row *row)
 {
     const struct bytes id = row->channel.id, from_uid = row->from_uid;
@@ -30,7 +36,7 @@ static struct window_row *copy_row(const struct window_row *row)
 }
 
 /* Replaces the row in *place, which may be NULL, with a copy of `row`. */
-static void keep_copy(struct window_row **place, const struct window_row *row)
+static void replace_with_copy(struct window_row **place, const struct window_row *row)
 {
     free(*place);
     *place = copy_row(row);
@@ -49,15 +55,16 @@ static bool is_below(const struct window_row *a, const struct window_row *b)
 
 /* ---- the heap --------------------------------------------------------------------------------- */
 
-static void push(struct sweep_window *window, struct window_row *row)
+/* Inserts a row into the heap, which takes ownership of it. The parent of the item at i is at (i - 1) / 2. */
+static void heap_push(struct sweep_window *window, struct window_row *row)
 {
     window->heap = alloc_grow(window->heap, window->count, &window->capacity, sizeof(struct window_row *));
 
     /* Move the gap up from the end of the heap to where the row fits. */
-    uint32_t at = window->count++;
-    for (; at > 0 && is_below(window->heap[(at - 1) / 2], row); at = (at - 1) / 2)
-        window->heap[at] = window->heap[(at - 1) / 2];
-    window->heap[at] = row;
+    uint32_t gap = window->count++;
+    for (; gap > 0 && is_below(window->heap[(gap - 1) / 2], row); gap = (gap - 1) / 2)
+        window->heap[gap] = window->heap[(gap - 1) / 2];
+    window->heap[gap] = row;
 }
 
 const struct window_row *window_peek(const struct sweep_window *window)
@@ -71,23 +78,23 @@ struct window_row *window_take(struct sweep_window *window)
     struct window_row **heap = window->heap;
     struct window_row *top = heap[0], *last = heap[--window->count];
 
-    /* Move the gap down to where the last row fits. */
-    uint32_t at = 0;
-    for (uint32_t child = 1; child < window->count; at = child, child = 2 * at + 1) {
+    /* Taking the top row leaves a gap. Move the gap down to where the last row of the heap fits. */
+    uint32_t gap = 0;
+    for (uint32_t child = 1; child < window->count; gap = child, child = 2 * gap + 1) {
         if (child + 1 < window->count && is_below(heap[child], heap[child + 1]))
             child++;
         if (!is_below(last, heap[child]))
             break;
-        heap[at] = heap[child];
+        heap[gap] = heap[child];
     }
-    heap[at] = last;
+    heap[gap] = last;
     return top;
 }
 
 /* ---- passes ----------------------------------------------------------------------------------- */
 
 /* Adds a row to the window, unless an earlier window has had it. A full window keeps its lowest rows. */
-static void offer(struct sweep_window *window, const struct window_row *row)
+static void add_if_in_window(struct sweep_window *window, const struct window_row *row)
 {
     if (window->after != NULL && !is_below(window->after, row))
         return;
@@ -98,26 +105,26 @@ static void offer(struct sweep_window *window, const struct window_row *row)
             return;
         free(window_take(window));
     }
-    push(window, copy_row(row));
+    heap_push(window, copy_row(row));
 }
 
 enum err window_fill(struct sweep_window *window, struct store *store, uint32_t slot, uint32_t limit)
 {
     assert(!window->is_filled);
-    const struct window_row first = {0};
-    const struct window_row *from = window->read == NULL ? &first : window->read;
-    struct store_iter *iter = store_iter_users_after(store, NULL, slot, from->from_uid, from->channel);
+    const struct window_row before_all_rows = {0};
+    const struct window_row *from = window->read == NULL ? &before_all_rows : window->read;
+    struct store_iter *iter = store_iter_users_after(store, /* snapshot */ NULL, slot, from->from_uid, from->channel);
 
     uint32_t count = 0;
     while (count < limit && store_iter_next(iter)) {
         struct window_row row = {.channel = store_iter_channel(iter)};
         row.row = *store_iter_user_channel_row(iter, &row.from_uid);
-        offer(window, &row);
+        add_if_in_window(window, &row);
         count++;
 
         /* The next call continues after the last row of this one. */
         if (count == limit)
-            keep_copy(&window->read, &row);
+            replace_with_copy(&window->read, &row);
     }
     enum err err = store_iter_done(iter);
 
@@ -126,7 +133,7 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
     /* The pass ends with the index. The next window begins after the highest row of this one. */
     window->is_filled = err == OK && count < limit;
     if (window->is_filled && window->has_more)
-        keep_copy(&window->after, window_peek(window));
+        replace_with_copy(&window->after, window_peek(window));
     return err;
 }
 
@@ -137,6 +144,8 @@ bool window_advance(struct sweep_window *window)
     if (!window->has_more)
         return false;
 
+    /* The last pass has counted the rows of the index. Enlarge the window so that about PASSES windows cover them.
+     * The upper limit keeps the arithmetic on heap positions within 32 bits. */
     window->rows_max = (uint32_t)MIN(MAX(window->read_count / PASSES, window->rows_max), UINT32_MAX / 4);
     free(window->read);
     window->read = NULL;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c). Thread: a
- * window belongs to its caller. */
+/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c). That index
+ * has a "user row" for each channel in which a user has written. A window is the part of these rows that is in
+ * memory. A pass over the whole index fills it.
+ * Thread: a window belongs to its caller. */
 #ifndef MSG_QUERY_SWEEP_WINDOW_H
 #define MSG_QUERY_SWEEP_WINDOW_H
 
@@ -28,7 +30,8 @@ struct sweep_window {
 
 /* Continues the pass that fills the window, for at most `limit` rows. Errors: as store_iter_done */
 MUST_USE enum err window_fill(struct sweep_window *window, struct store *store, uint32_t slot, uint32_t limit);
-/* Returns the next row of a filled window, or NULL if it is empty. The rows of a channel follow each other. */
+/* Returns the next row of a filled window, or NULL if it is empty. Rows come in descending order of channel and
+ * user, so the rows of a channel follow each other. */
 const struct window_row *window_peek(const struct sweep_window *window);
 struct window_row *window_take(struct sweep_window *window); /* removes that row; the caller owns it */
 /* Begins the next window, after all rows were taken. Returns false if this was the last one. */

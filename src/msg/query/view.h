@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: struct view, the state of one channel in one snapshot, and the searches that the queries
- * share (channel_snapshot.c). A message is "visible" if it is not deleted. The "bounds" of a view are first_seq,
- * last_seq, last_timestamp_ms and totals.
+/* Private header of src/msg: struct view, the state of one channel in one snapshot, and the searches that the
+ * queries share (channel_snapshot.c). A seq is the number of a message in its channel. A message is "visible" if it
+ * is not deleted. The "bounds" of a view are first_seq (the first visible seq; 0: none), last_seq, last_timestamp_ms
+ * and totals.
  * Thread: a view belongs to its caller. */
 #ifndef MSG_QUERY_VIEW_H
 #define MSG_QUERY_VIEW_H
@@ -21,7 +22,7 @@ struct view {
     uint32_t slot;
     struct channel channel; /* borrowed */
     struct row_applied applied;
-    uint64_t heads_epoch; /* of struct msg, just before the snapshot */
+    uint64_t heads_epoch; /* msg->heads_epoch just before the snapshot; for view_move_cached */
     bool exists;
     struct row_channel row;
     uint64_t first_seq, last_seq, last_timestamp_ms;
@@ -32,12 +33,14 @@ struct view {
 MUST_USE enum err view_open(struct msg *msg, struct channel channel, struct view *ret, struct why *why);
 /* Like view_open, but reads only the channel row, which is cheaper. Call view_load_bounds before using the bounds. */
 MUST_USE enum err view_open_row(struct msg *msg, struct channel channel, struct view *ret, struct why *why);
-/* Opens a view without a channel. view_move then reads the row of one channel after another, like view_open_row. */
+/* Takes a snapshot, and opens a view that has no channel yet. After success, close the view with view_close. */
 MUST_USE enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why);
+/* Moves an open view to a channel and reads its row, but not its bounds. A missing channel only clears `exists`. */
 MUST_USE enum err view_move(struct view *view, struct channel channel, struct why *why);
-/* Does what view_move and view_load_bounds do, from the cache of heads. Returns false if the cache cannot tell the
- * channel's state in the view's snapshot. */
+/* Does what view_move and view_load_bounds do, from the cache of channel states (struct head). Returns false if the
+ * cache cannot tell the channel's state in the view's snapshot. */
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel);
+/* Sets the bounds of the view's channel, by reading its last message. They stay 0 if it does not exist. */
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
 /*
  * Like view_load_bounds, for a channel whose last message is damaged. It uses the last message before the damage
@@ -52,6 +55,7 @@ MUST_USE enum err view_load_row(struct view *view, struct channel channel, const
                                 struct why *why);
 void view_close(struct view *view);
 
+/* Returns the view's channel in the form that the searches of msg/inner.h take. The result borrows from the view. */
 struct channel_rows view_rows(const struct view *view);
 /* Counts the visible messages in a range that ends at or before last_seq. To do so it reads the deleted ranges either
  * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
@@ -87,7 +91,8 @@ void view_channel(const struct view *view, const struct holds *holds, struct are
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
 uint64_t message_bytes(const struct row_message *row); /* the size that counts towards the byte limit of an answer */
 void reverse_messages(struct msg_message *items, uint32_t count);
-/* Describes a failed read in why. Returns err. */
+/* Describes in *why that `what` could not be read at seq of the view's channel. Returns err, except that
+ * ERR_NOT_FOUND becomes ERR_CORRUPT: call it only for a row that must exist. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
 /* Lists the channels after query->next in which msg_get_selected would search, including those without messages. */
