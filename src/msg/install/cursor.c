@@ -3,6 +3,15 @@
  * Encodes and validates the cursors of an install. A cursor is the position after a chunk. It has everything that the
  * source needs to continue there, so the source keeps no state between chunks. A cursor comes back from the receiver,
  * possibly after a restart, and is checked like any other input.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows; a delta sends only those that have changed.
+ * - A chunk is the rows that are sent in one piece.
+ * - An install runs in steps, one for each kind of rows (enum install_step). A delta sends each changed channel in
+ *   parts (enum install_part).
+ * - A family is a kind of rows in the store, such as messages or channels.
  */
 #include <string.h>
 
@@ -10,6 +19,7 @@
 
 #include "base/codec.h"
 
+/* 256 bytes are enough for all fields of a cursor other than the key and the channel id. */
 static_assert(INSTALL_KEY_MAX_BYTES + CHANNEL_ID_MAX_BYTES + 256 <= WIRE_CURSOR_MAX_BYTES,
               "a cursor fits into its frame");
 
@@ -35,6 +45,8 @@ struct channel cursor_channel(const struct install_cursor *cursor)
     return (struct channel){cursor->channel_type, bytes_of(cursor->id, cursor->id_len)};
 }
 
+/* Writes the cursor's fields to the codec, or reads them from it, depending on the codec's direction. The last
+ * argument of codec_u8 and codec_block is the highest valid value or length. */
 static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
 {
     struct bytes id = bytes_of(cursor->id, cursor->id_len);
@@ -50,14 +62,16 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
     codec_block(codec, &id, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &key, INSTALL_KEY_MAX_BYTES);
 
+    /* `id` and `key` now point into the input, so copy them. */
     if (codec_is_reading(codec)) {
         cursor_set_channel(cursor, (struct channel){cursor->channel_type, id});
         cursor_set_key(cursor, key);
     }
 }
 
-/* Whether the cursor's step and part can occur in its kind of install. */
-static bool fits(const struct install_cursor *cursor)
+/* Whether the cursor's step and part can occur in its kind of install. A cursor of a delta has a part only while it
+ * is at a channel. */
+static bool is_valid_position(const struct install_cursor *cursor)
 {
     if (cursor->step == STEP_DONE || cursor->step == STEP_VALUES)
         return cursor->kind == MSG_INSTALL_DELTA || cursor->kind == MSG_INSTALL_FULL;
@@ -72,18 +86,18 @@ static bool fits(const struct install_cursor *cursor)
 
 void cursor_encode(const struct install_cursor *cursor, struct buf *ret)
 {
-    assert_in_tests(fits(cursor));
+    assert_in_tests(is_valid_position(cursor));
     struct codec codec = codec_writer(ret);
     buf_clear(ret);
-    cursor_fields(&codec, (struct install_cursor *)cursor);
+    cursor_fields(&codec, (struct install_cursor *)cursor); /* writing does not change it */
 }
 
 enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct why *why)
 {
-    struct codec codec = codec_reader(bytes, NULL);
+    struct codec codec = codec_reader(bytes, /* arena */ NULL);
     ret->id_len = ret->key_len = 0;
     cursor_fields(&codec, ret);
-    if (!codec_is_done(&codec) || !fits(ret))
+    if (!codec_is_done(&codec) || !is_valid_position(ret))
         return why_set(why, ERR_BAD_FORMAT, "malformed install cursor (%zu bytes)", bytes.len);
     return OK;
 }

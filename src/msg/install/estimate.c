@@ -1,10 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Estimates how much a delta and a full install of a slot would send, so that the leader can choose between them. This
+/*
+ * Estimates how much a delta and a full install of a slot would send, so that the leader can choose between them. This
  * takes a few seeks per channel, which is little compared with the transfer. Payload bytes come from the running totals
  * in the message rows. They are exact unless the messages since the base were edited, or have more than
- * DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated by a constant. */
+ * DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated by a constant.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
+ *   receiver has already applied, and the target, at which the source has taken its snapshot.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
+ *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ * - A view (view.h) is the state of one channel in the source's snapshot. A visible message is one that is not deleted.
+ */
 #include "msg/install/installing.h"
 
+/* The estimated sizes of rows, without payloads and channel ids. RANGE_BYTES is for each range of a delete record,
+ * and VALUES_BYTES for all the small values of the slot together. */
 enum {
     MESSAGE_OVERHEAD_BYTES = 110,
     DEDUP_ROW_BYTES = 110,
@@ -24,16 +41,16 @@ struct estimate {
     struct view view; /* borrows the snapshot of the source */
 };
 
-/* Adds `count` rows of `each` bytes to an estimate. */
-static void add(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t each)
+/* Adds `count` rows of `bytes_each` bytes to an estimate. */
+static void add_rows(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t bytes_each)
 {
-    *bytes += count * each;
+    *bytes += count * bytes_each;
     *rows += count;
 }
 
 /* Counts the visible messages from seq first on, and their payload bytes. */
-static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64_t *ret_count, uint64_t *ret_bytes,
-                               struct why *why)
+static enum err measure_messages_from(struct estimate *estimate, uint64_t first, uint64_t *ret_count,
+                                      uint64_t *ret_bytes, struct why *why)
 {
     struct view *view = &estimate->view;
     struct row_message row;
@@ -48,7 +65,7 @@ static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64
 
     /* The totals include deleted messages, so subtract these. */
     if (view->row.deleted_count > 0) {
-        struct store_iter *iter = rows_iter_deleted(view_rows(view), first, MSG_SEQ_MAX, false);
+        struct store_iter *iter = rows_iter_deleted(view_rows(view), first, MSG_SEQ_MAX, /* descending */ false);
         for (int i = 0; i < DELETED_RANGES_MAX && store_iter_next(iter); i++) {
             const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
             count -= deleted_range->end - deleted_range->start + 1;
@@ -73,12 +90,12 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
         return err;
 
     /* A full install sends all messages, the channel row and the deleted ranges. No row has the number of ranges, so
-     * estimate it by the number of deletes. */
+     * estimate it by the number of deletes (delete_version). A range counts as much as the channel row. */
     uint64_t deleted_ranges = MIN(row->delete_version, row->deleted_count);
-    add(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
-        MESSAGE_OVERHEAD_BYTES + channel.id.len);
+    add_rows(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
+             MESSAGE_OVERHEAD_BYTES + channel.id.len);
     ret->full_bytes += view->totals.bytes - row->deleted_bytes;
-    add(&ret->full_bytes, &ret->full_rows, 1 + deleted_ranges, CHANNEL_ROW_BYTES + channel.id.len);
+    add_rows(&ret->full_bytes, &ret->full_rows, 1 + deleted_ranges, CHANNEL_ROW_BYTES + channel.id.len);
     if (!ret->delta_possible)
         return OK;
 
@@ -86,28 +103,29 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     uint64_t first, below, count = 0, bytes = 0;
     err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first, &below, why);
     if (err == OK && first != 0)
-        err = measure_suffix(estimate, first, &count, &bytes, why);
+        err = measure_messages_from(estimate, first, &count, &bytes, why);
     if (err != OK)
         return err;
 
     ret->delta_bytes += bytes;
-    add(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
+    add_rows(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
     if (first != 0 || row->log_index > estimate->base)
-        add(&ret->delta_bytes, &ret->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
+        add_rows(&ret->delta_bytes, &ret->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
     return OK;
 }
 
+/* Adds all channels of the slot to both estimates. */
 static enum err add_channels(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
-    struct install_cursor after = {0};
+    struct install_cursor after = {0}; /* used only to hold a copy of the last channel's name */
 
     /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
     uint32_t seen;
     enum err err = OK;
     do {
-        struct store_iter *iter =
-            store_iter_channels(source->store, source->snapshot, source->slot, -1, BYTES_NONE, cursor_channel(&after));
+        struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
+                                                      BYTES_NONE, cursor_channel(&after));
         seen = 0;
         while (err == OK && seen < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
             struct channel channel = store_iter_channel(iter);
@@ -116,36 +134,37 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
             err = add_channel(estimate, channel, store_iter_channel_row(iter), why);
         }
 
-        enum err done = store_iter_done(iter);
-        if (err == OK && done != OK)
-            err = source_fault(source, done, "channels", why);
+        enum err iter_err = store_iter_done(iter);
+        if (err == OK && iter_err != OK)
+            err = source_fault(source, iter_err, "channels", why);
     } while (err == OK && seen == CHANNELS_PER_ITERATOR);
     return err;
 }
 
-/* Adds the delete records since the base, and the deleted ranges that a delta sends with them. */
+/* Adds the delete records: all for a full install. For a delta, adds those since the base, and a deleted range for
+ * each range that they list. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
     struct msg_source_estimate *ret = estimate->ret;
-    add(&ret->full_bytes, &ret->full_rows, source->state.delete_records, RECORD_BYTES);
+    add_rows(&ret->full_bytes, &ret->full_rows, source->state.delete_records, RECORD_BYTES);
     if (!ret->delta_possible)
         return OK;
 
-    struct store_iter *iter =
-        store_iter_delete_log(source->store, source->snapshot, source->slot, NULL, estimate->base + 1, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
+                                                    estimate->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        add(&ret->delta_bytes, &ret->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
-        add(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
+        add_rows(&ret->delta_bytes, &ret->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
+        add_rows(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
     }
 
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* Adds the dedup rows. A delta sends at most one per message. */
-static void add_dedup(struct estimate *estimate, uint64_t messages)
+/* Adds the dedup rows. A delta sends at most one for each of its messages, of which there are at most messages_max. */
+static void add_dedup(struct estimate *estimate, uint64_t messages_max)
 {
     const struct slot_state *state = &estimate->source->state;
     struct msg_source_estimate *ret = estimate->ret;
@@ -153,9 +172,9 @@ static void add_dedup(struct estimate *estimate, uint64_t messages)
     for (uint32_t i = 0; i < state->generations_count; i++)
         rows += state->generations[i].rows;
 
-    add(&ret->full_bytes, &ret->full_rows, rows, DEDUP_ROW_BYTES);
+    add_rows(&ret->full_bytes, &ret->full_rows, rows, DEDUP_ROW_BYTES);
     if (ret->delta_possible)
-        add(&ret->delta_bytes, &ret->delta_rows, MIN(rows, messages), DEDUP_ROW_BYTES);
+        add_rows(&ret->delta_bytes, &ret->delta_rows, MIN(rows, messages_max), DEDUP_ROW_BYTES);
 }
 
 enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret, struct why *why)
@@ -171,7 +190,7 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     store_value_init(&estimate.view.scratch);
 
     enum err err = add_channels(&estimate, why);
-    uint64_t messages = result.delta_rows;
+    uint64_t new_rows_max = result.delta_rows; /* so far the messages, and a row for each changed channel */
     if (err == OK)
         err = add_records(&estimate, why);
 
@@ -180,7 +199,7 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     if (err != OK)
         return err;
 
-    add_dedup(&estimate, messages);
+    add_dedup(&estimate, new_rows_max);
     if (!result.delta_possible)
         result.delta_bytes = result.delta_rows = UINT64_MAX;
     *ret = result;

@@ -1,7 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Private header of src/msg/install: the cursor, the source and the sink of an install (msg/install.h). The "base" of a
- * delta is the log index that the receiver has applied; a row is "above the base" if a later entry has written it.
+ * Private header of src/msg/install: the cursor, the source and the sink of an install (msg/install.h).
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
+ *   receiver has already applied, and the target, at which the source has taken its snapshot.
+ * - A row is "above the base" if an entry after the base has written it.
+ * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
+ * - The digest is the sum of the hashes of the rows of the slot. Replicas are compared by it.
+ * - A family is a kind of rows in the store, such as messages or channels.
+ *
  * Thread: as install.h.
  */
 #ifndef MSG_INSTALLING_H
@@ -48,11 +58,14 @@ struct install_cursor {
     uint8_t key[INSTALL_KEY_MAX_BYTES]; /* the key of the last row read; empty: none yet */
 };
 
+/* Replaces the contents of *ret with the encoded cursor. */
 void cursor_encode(const struct install_cursor *cursor, struct buf *ret);
+/* Errors: ERR_BAD_FORMAT  the bytes are malformed, or the step and part cannot occur in this kind of install */
 MUST_USE enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct why *why);
+/* These two copy their argument into the cursor. */
 void cursor_set_key(struct install_cursor *cursor, struct bytes key);
 void cursor_set_channel(struct install_cursor *cursor, struct channel channel);
-struct channel cursor_channel(const struct install_cursor *cursor);
+struct channel cursor_channel(const struct install_cursor *cursor); /* the result points into the cursor */
 /* Returns the step of a full install that sends rows of the family; 0: none. */
 uint8_t step_of_family(enum store_family family);
 
@@ -71,9 +84,9 @@ struct delta_changes {
      * loaded */
     uint64_t *starts;
     uint32_t starts_count; /* at most CHANGES_WINDOW */
-    bool is_cut;           /* there are more such ranges than fit into `starts` */
+    bool has_more_starts;  /* there are more such ranges than fit into `starts` */
     uint64_t window_after;
-    bool has_deleted_ranges;
+    bool has_deleted_ranges; /* the channel has any, of whatever age */
 };
 
 struct msg_source {
@@ -103,27 +116,32 @@ struct chunk_writer {
 
 /* Adds a row to the chunk. If it does not fit, returns false and sets is_full. */
 bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value);
+/* Like source_add, for a row that is not encoded yet. */
 bool source_add_row(struct chunk_writer *writer, const struct store_row *row);
-/* Each of these adds the rows of one step, until the chunk is full. The last three are in source_delta.c. */
+/* Each of these adds the rows of one step (enum install_step) after the cursor writer->at, and moves the cursor
+ * along. It returns when the step has no more rows, or the chunk is full. The last three are in source_delta.c. */
 MUST_USE enum err source_add_values(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_messages(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
-/* Finds the seq of the first message stored after log index `base`, and of the last one stored up to it; 0: none.
+/* Finds where the messages of a channel that were stored after the log index `base` begin. *ret_first is the seq of
+ * the first of them, and *ret_below that of the last message stored up to `base`; 0: none.
  * last_seq: the channel's last seq if the caller knows it, which saves the costliest read; otherwise MSG_SEQ_MAX. */
 MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
                                      uint64_t last_seq, uint64_t *ret_first, uint64_t *ret_below, struct why *why);
+/* Describes in *why that the source could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 
 /* ---- sink --------------------------------------------------------------------------------------- */
-/* The digest and counts of the rows received so far. */
-struct sink_run {
+/* The digest and the counts of the rows that the receiver has so far. At the end they must equal those of the
+ * source. */
+struct sink_tally {
     struct hash128 digest;
     struct slot_state state;
 };
 
-/* The receiver's own state of the channel that a delta is currently changing. */
+/* What the receiver already has of the channel whose messages a delta is merging. */
 struct sink_channel {
     uint8_t type;
     uint32_t id_len;
@@ -149,34 +167,35 @@ struct msg_sink {
     uint64_t counts[STORE_FAMILIES];
     struct buf cursor; /* owned */
 
-    struct sink_run run;       /* includes the open batch */
-    struct sink_run saved;     /* as stored */
-    struct store_batch *batch; /* owned; empty outside msg_sink_rows */
-    bool has_deleted_ranges;   /* the open batch changes deleted ranges */
+    struct sink_tally tally;       /* includes the open batch */
+    struct sink_tally saved_tally; /* as stored */
+    struct store_batch *batch;     /* owned; empty outside msg_sink_rows */
+    bool batch_has_ranges;         /* the open batch changes deleted ranges */
     struct sink_channel channel;
     struct store_value value; /* owned */
     struct buf extra;         /* owned; memory for the ranges of a decoded delete record */
 };
 
 /* sink_state.c: adds the sink's progress (STORE_SLOT_SINK) to batch. */
-void sink_put_state(const struct msg_sink *sink, struct store_batch *batch);
-/* Writes the open batch with the current digest. */
-MUST_USE enum err sink_write(struct msg_sink *sink, struct why *why);
-/* These two add the hash of a row to the digest, and subtract it. */
-void sink_add(struct msg_sink *sink, struct hash128 hash);
-void sink_sub(struct msg_sink *sink, struct hash128 hash);
+void sink_put_progress(const struct msg_sink *sink, struct store_batch *batch);
+/* Writes the sink's open batch together with its progress and its tally, without fsync. Later reads see the rows. */
+MUST_USE enum err sink_write_batch(struct msg_sink *sink, struct why *why);
+/* These two add the hash of a row to the digest of the sink's tally, and subtract it. */
+void sink_digest_add(struct msg_sink *sink, struct hash128 hash);
+void sink_digest_sub(struct msg_sink *sink, struct hash128 hash);
+/* Describes in *why that the sink could not read `what`. Returns err. */
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
-/* Finds a live dedup generation. NULL: there is none with this id. */
+/* Finds a dedup generation in the sink's tally. NULL: there is none with this id. */
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id);
 /* Replaces the sink's dedup generations by those in `value`, a received STORE_SLOT_GENERATIONS. A generation that is in
  * both keeps its row count and digest. */
 MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why);
-/* sink_delta.c: merges one row of a delta. */
+/* sink_delta.c: merges one row of a delta with what the receiver has. `row` is the decoded form of `raw`. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why);
-/* Drops what sink->channel has loaded, and closes its iterator. */
-void sink_channel_leave(struct msg_sink *sink);
-/* Returns the hash that a row of STORE_USERS adds to the digest. */
+/* Discards what sink->channel has loaded, and closes its iterator. The next message loads its channel again. */
+void sink_unload_channel(struct msg_sink *sink);
+/* Returns the hash that a row of the family STORE_USERS adds to the digest: a user row, a delete job or a proof. */
 struct hash128 user_row_hash(const struct store_row *row);
 
 #endif

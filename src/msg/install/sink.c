@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The receiving side of an install: writes the rows.
+/*
+ * The receiving side of an install: writes the rows.
  *
  * Each batch of rows also has the progress of the sink (sink_state.c), so rows, digest and cursor match after a
  * crash. For a full install, the first batch removes the whole state of the slot. Rows then arrive in key order,
@@ -7,7 +8,23 @@
  *
  * The install is complete only if the cursor is at its end and the target, the number of rows, the digest and the
  * counts in STATE all match. Only then does a batch set the applied index and remove the INSTALLING marker. Until then
- * the applied index is 0 (full) or the old one (delta). */
+ * the applied index is 0 (full) or the old one (delta).
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
+ *   receiver has already applied, and the target, at which the source has taken its snapshot.
+ * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
+ * - The digest is the sum of the hashes of the rows of the slot. Replicas are compared by it.
+ * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
+ * - The tally is the digest and the counts of the rows that the receiver has so far.
+ * - The open batch is the changes that the sink has collected, but not yet written. Reads with the snapshot NULL see
+ *   all that is written.
+ * - A family is a kind of rows in the store. A full install sends each family in a step of its own.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ */
 #include <string.h>
 
 #include "msg/install/installing.h"
@@ -19,33 +36,33 @@ enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what,
     return why_set(why, err, "cannot read the %s of slot %u in an install", what, sink->slot);
 }
 
-void sink_add(struct msg_sink *sink, struct hash128 hash)
+void sink_digest_add(struct msg_sink *sink, struct hash128 hash)
 {
-    sink->run.digest = hash128_add(sink->run.digest, hash);
+    sink->tally.digest = hash128_add(sink->tally.digest, hash);
 }
 
-void sink_sub(struct msg_sink *sink, struct hash128 hash)
+void sink_digest_sub(struct msg_sink *sink, struct hash128 hash)
 {
-    sink->run.digest = hash128_sub(sink->run.digest, hash);
+    sink->tally.digest = hash128_sub(sink->tally.digest, hash);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------------ */
-enum err sink_write(struct msg_sink *sink, struct why *why)
+enum err sink_write_batch(struct msg_sink *sink, struct why *why)
 {
-    sink_channel_leave(sink); /* an open iterator would not see the rows of this batch */
+    sink_unload_channel(sink); /* an open iterator would not see the rows of this batch */
     sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
-    sink->has_deleted_ranges = false;
+    sink->batch_has_ranges = false;
 
-    sink_put_state(sink, sink->batch);
-    enum err err = store_write(sink->store, sink->batch, false, why);
+    sink_put_progress(sink, sink->batch);
+    enum err err = store_write(sink->store, sink->batch, /* sync */ false, why);
     if (err == OK)
-        sink->saved = sink->run;
+        sink->saved_tally = sink->tally;
     return err;
 }
 
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id)
 {
-    struct slot_state *state = &sink->run.state;
+    struct slot_state *state = &sink->tally.state;
     for (uint32_t i = 0; i < state->generations_count; i++)
         if (state->generations[i].id == id)
             return &state->generations[i];
@@ -54,39 +71,41 @@ struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id)
 
 enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why)
 {
-    struct slot_state fresh = {0};
-    enum err err = slot_decode_generations(sink->slot, value, &fresh, why);
+    struct slot_state received = {0};
+    enum err err = slot_decode_generations(sink->slot, value, &received, why);
     if (err != OK)
         return err;
 
-    /* The value does not have the counts and digests. They come from the rows that this replica has. */
-    for (uint32_t i = 0; i < fresh.generations_count; i++) {
-        const struct generation *own = sink_find_generation(sink, fresh.generations[i].id);
-        if (own != NULL) {
-            fresh.generations[i].rows = own->rows;
-            fresh.generations[i].digest = own->digest;
+    /* The value lists the generations, but not their row counts and digests. Those come from the rows that this
+     * replica has. */
+    for (uint32_t i = 0; i < received.generations_count; i++) {
+        const struct generation *existing = sink_find_generation(sink, received.generations[i].id);
+        if (existing != NULL) {
+            received.generations[i].rows = existing->rows;
+            received.generations[i].digest = existing->digest;
         }
     }
 
-    struct slot_state *state = &sink->run.state;
-    memcpy(state->generations, fresh.generations, sizeof(fresh.generations));
-    state->generations_count = fresh.generations_count;
+    struct slot_state *state = &sink->tally.state;
+    memcpy(state->generations, received.generations, sizeof(received.generations));
+    state->generations_count = received.generations_count;
     state->has_generations_row = true;
     return OK;
 }
 
-/* Adds a slot value of a full install to the digest. The sink also keeps the floor and the generations in its state. */
-static enum err take_value(struct msg_sink *sink, const struct store_row *row, struct why *why)
+/* Adds a slot value of a full install to the digest. Two values are also decoded into the tally: the floor (which
+ * old delete records the slot has removed) and the list of dedup generations. The caller stores the row. */
+static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    sink_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
+    sink_digest_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
     switch ((enum store_slot_key)row->number) {
     case STORE_SLOT_FLOOR:
-        if (!floor_decode(row->small, &sink->run.state.floor))
+        if (!floor_decode(row->small, &sink->tally.state.floor))
             return why_set(why, ERR_CORRUPT, "malformed floor of slot %u", sink->slot);
         return OK;
     case STORE_SLOT_GENERATIONS:
         return sink_set_generations(sink, row->small, why);
-    case STORE_SLOT_INSTALLING:
+    case STORE_SLOT_INSTALLING: /* the tally needs none of the other values */
     case STORE_SLOT_TOMBSTONE:
     case STORE_SLOT_STATE:
     case STORE_SLOT_SINK:
@@ -125,7 +144,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
 }
 
 /* Counts a dedup row of a full install in its generation, and adds it to the digest. */
-static enum err take_dedup(struct msg_sink *sink, const struct store_row *row, struct why *why)
+static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
@@ -136,12 +155,14 @@ static enum err take_dedup(struct msg_sink *sink, const struct store_row *row, s
     struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
-    sink_add(sink, hash);
+    sink_digest_add(sink, hash);
     return OK;
 }
 
-/* Adds a row of a full install. The slot has no other rows, so nothing is read. */
-static enum err take(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw, struct why *why)
+/* Adds a row of a full install to the open batch and to the tally. `row` is the decoded form of `raw`. The slot was
+ * emptied first, so no existing row has to be read. */
+static enum err add_full_row(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                             struct why *why)
 {
     assert(sink->kind == MSG_INSTALL_FULL);
     assert(row->slot == sink->slot);
@@ -149,10 +170,10 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
     enum err err = OK;
     switch (row->family) {
     case STORE_SLOTS:
-        err = take_value(sink, row, why);
+        err = tally_slot_value(sink, row, why);
         break;
     case STORE_MESSAGES:
-        sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+        sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
 
         /* The source sends no index rows, so the sink derives them. */
         if (row->message.edit.log_index != 0)
@@ -160,25 +181,26 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
         break;
     case STORE_CHANNELS:
-        sink->run.state.channels++;
-        sink_add(sink, row_channel_hash(sink->slot, row->channel, &row->channel_row));
+        sink->tally.state.channels++;
+        sink_digest_add(sink, row_channel_hash(sink->slot, row->channel, &row->channel_row));
         break;
     case STORE_DELETED:
-        sink_add(sink, row_deleted_hash(sink->slot, row->channel, &row->deleted));
+        sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &row->deleted));
         break;
     case STORE_DELETE_LOG:
-        sink->run.state.delete_records++;
-        sink_add(sink, row_delete_record_hash(sink->slot, &row->record));
+        sink->tally.state.delete_records++;
+        sink_digest_add(sink, row_delete_record_hash(sink->slot, &row->record));
         store_put_delete_record(sink->batch, sink->slot, &row->record);
         return OK; /* store_put_delete_record has written the row and its index rows */
     case STORE_DEDUP:
-        err = take_dedup(sink, row, why);
+        err = tally_dedup_row(sink, row, why);
         break;
     case STORE_USERS:
-        sink_add(sink, user_row_hash(row));
+        sink_digest_add(sink, user_row_hash(row));
         if (row->kind != STORE_USERS_JOB)
             break;
-        store_put_delete_job(sink->batch, sink->slot, NULL, &row->delete_job); /* also writes its index rows */
+        store_put_delete_job(sink->batch, sink->slot, /* old */ NULL,
+                             &row->delete_job); /* also writes its index rows */
         return OK;
     case STORE_DEFAULT:
     case STORE_INDEXES:
@@ -192,7 +214,8 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
     return err;
 }
 
-static enum err bad_chunk(const struct msg_sink *sink, const char *what, struct why *why)
+/* Describes in *why what is wrong with the chunk that is being received, and returns ERR_CORRUPT. */
+static enum err bad_chunk_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_number, sink->slot,
                    what);
@@ -209,18 +232,20 @@ static struct row_order order_of(const struct install_cursor *at)
     return (struct row_order){at->step, bytes_of(at->key, at->key_len)};
 }
 
-/* Returns whether a row of a full install comes after *last, and moves *last to it. */
-static bool follows(const struct chunk_row *row, struct row_order *last)
+/* Returns whether a row of a full install comes after *last, in a later step or with a higher key. Moves *last to
+ * the row. */
+static bool advance_order(const struct chunk_row *row, struct row_order *last)
 {
     enum install_step step = step_of_family((enum store_family)row->family);
-    bool fits = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
+    bool is_in_order = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
     *last = (struct row_order){step, row->key};
-    return fits;
+    return is_in_order;
 }
 
-/* Returns whether the cursor that came with a chunk matches this install, the row counts and the chunk's last row. */
-static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cursor, const uint64_t *counts,
-                    struct row_order last)
+/* Returns whether the cursor that came with a chunk belongs to this install, has the row counts `counts`, and stands
+ * at the chunk's last row or later. */
+static bool cursor_matches_rows(const struct msg_sink *sink, const struct install_cursor *cursor,
+                                const uint64_t *counts, struct row_order last)
 {
     if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index)
         return false;
@@ -238,9 +263,10 @@ static bool ends_at(const struct msg_sink *sink, const struct install_cursor *cu
     return last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key);
 }
 
-/* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. */
-static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
-                          struct row_order *last, struct why *why)
+/* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. For a full
+ * install, *last is the position of the previous row, and moves along. */
+static enum err add_chunk_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
+                               struct row_order *last, struct why *why)
 {
     struct reader reader = reader_of(rows->rows);
     struct chunk_row raw;
@@ -251,14 +277,14 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
         if (err == ERR_WRONG_FORMAT)
             return why_set(why, err, "unknown version of a row in an install of slot %u", sink->slot);
         if (err != OK)
-            return bad_chunk(sink, "a damaged row", why);
+            return bad_chunk_error(sink, "a damaged row", why);
         if (row.slot != sink->slot)
-            return bad_chunk(sink, "a row of another slot", why);
-        if (sink->kind == MSG_INSTALL_FULL && !follows(&raw, last))
-            return bad_chunk(sink, "rows out of order", why);
+            return bad_chunk_error(sink, "a row of another slot", why);
+        if (sink->kind == MSG_INSTALL_FULL && !advance_order(&raw, last))
+            return bad_chunk_error(sink, "rows out of order", why);
 
         if (sink->kind == MSG_INSTALL_FULL)
-            err = take(sink, &row, &raw, why);
+            err = add_full_row(sink, &row, &raw, why);
         else
             err = sink_merge(sink, &row, &raw, why);
         if (err != OK)
@@ -268,33 +294,33 @@ static enum err take_rows(struct msg_sink *sink, const struct chunk_rows *rows, 
     }
 
     if (!reader_is_done(&reader) || count != rows->count)
-        return bad_chunk(sink, "its rows are cut off", why);
+        return bad_chunk_error(sink, "its rows are cut off", why);
     return OK;
 }
 
-/* Discards the part of a chunk that was not written. */
-static void undo(struct msg_sink *sink)
+/* After a failed chunk: empties the open batch, and resets the tally to the one that was last written. */
+static void discard_unwritten(struct msg_sink *sink)
 {
-    sink_channel_leave(sink);
+    sink_unload_channel(sink);
     store_batch_clear(sink->batch);
-    sink->has_deleted_ranges = false;
-    sink->run = sink->saved;
+    sink->batch_has_ranges = false;
+    sink->tally = sink->saved_tally;
 }
 
-/* Checks and writes the next chunk. After an error, the caller must call undo. */
-static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
+/* Checks and writes the next chunk. After an error, the caller must call discard_unwritten. */
+static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
     assert(rows->number == sink->next_number);
     /* The previous chunk was either written or taken back. */
     assert(store_batch_count(sink->batch) == 0);
-    assert(hash128_is_equal(sink->run.digest, sink->saved.digest));
+    assert(hash128_is_equal(sink->tally.digest, sink->saved_tally.digest));
 
-    struct install_cursor from = {.step = 0}, to;
-    enum err err = cursor_decode(rows->cursor, &to, why);
+    struct install_cursor previous_cursor = {.step = 0}, cursor;
+    enum err err = cursor_decode(rows->cursor, &cursor, why);
     if (err != OK)
-        return bad_chunk(sink, "a damaged cursor", why);
+        return bad_chunk_error(sink, "a damaged cursor", why);
     if (sink->cursor.len != 0) {
-        err = cursor_decode(buf_bytes(&sink->cursor), &from, why);
+        err = cursor_decode(buf_bytes(&sink->cursor), &previous_cursor, why);
         if (err != OK)
             return err;
     }
@@ -302,10 +328,10 @@ static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows,
     /* Count in a copy, so that a chunk that fails leaves the sink's counts as they were. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
-    struct row_order last = order_of(&from);
-    err = take_rows(sink, rows, counts, &last, why);
-    if (err == OK && !ends_at(sink, &to, counts, last))
-        err = bad_chunk(sink, "a cursor that does not fit its rows", why);
+    struct row_order last = order_of(&previous_cursor);
+    err = add_chunk_rows(sink, rows, counts, &last, why);
+    if (err == OK && !cursor_matches_rows(sink, &cursor, counts, last))
+        err = bad_chunk_error(sink, "a cursor that does not fit its rows", why);
     if (err != OK)
         return err;
 
@@ -316,11 +342,12 @@ static enum err take_chunk(struct msg_sink *sink, const struct chunk_rows *rows,
     sink->bytes += rows->rows.len;
     buf_clear(&sink->cursor);
     buf_append_bytes(&sink->cursor, rows->cursor);
-    return sink_write(sink, why);
+    return sink_write_batch(sink, why);
 }
 
 enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
+    /* A chunk that arrives a second time was written already. */
     if (rows->number < sink->next_number)
         return OK;
     if (rows->number > sink->next_number) {
@@ -328,27 +355,29 @@ enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, str
                        sink->slot, sink->next_number);
     }
 
-    enum err err = take_chunk(sink, rows, why);
+    enum err err = write_chunk(sink, rows, why);
     if (err != OK)
-        undo(sink);
+        discard_unwritten(sink);
     return err;
 }
 
 /* ---- end ------------------------------------------------------------------------------------------- */
-static enum err differs(const struct msg_sink *sink, const char *what, struct why *why)
+/* Describes in *why that `what` differs from the source at the end of the install, and returns ERR_CORRUPT. */
+static enum err mismatch_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "an install of slot %u ended with a different %s", sink->slot, what);
 }
 
-/* Compares the received STATE with the counts of the received rows. The digest does not include STATE. */
-static enum err check_state(struct msg_sink *sink, struct why *why)
+/* Compares the counts that the source has sent in the slot value STORE_SLOT_STATE with those of the tally. The
+ * digest does not cover that value. Without the value, the slot must have no channels and no delete records. */
+static enum err check_slot_counts(struct msg_sink *sink, struct why *why)
 {
-    const struct slot_state *state = &sink->run.state;
+    const struct slot_state *state = &sink->tally.state;
     struct bytes stored;
     enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_STATE, &sink->value, &stored);
     if (err == ERR_NOT_FOUND) {
         bool is_empty = state->channels == 0 && state->delete_records == 0;
-        return is_empty ? OK : differs(sink, "state", why);
+        return is_empty ? OK : mismatch_error(sink, "state", why);
     }
     if (err != OK)
         return sink_fault(sink, err, "values", why);
@@ -357,7 +386,7 @@ static enum err check_state(struct msg_sink *sink, struct why *why)
     arena_init(&arena);
     bool is_equal = bytes_is_equal(stored, slot_encode_counts(state, &arena));
     arena_done(&arena);
-    return is_equal ? OK : differs(sink, "state", why);
+    return is_equal ? OK : mismatch_error(sink, "state", why);
 }
 
 /* Checks that all chunks have arrived, and that the rows add up to what the source reports in `end`. */
@@ -366,23 +395,24 @@ static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, st
     struct install_cursor at;
     enum err err = OK;
     if (sink->cursor.len == 0)
-        return differs(sink, "number of chunks: none", why);
+        return mismatch_error(sink, "number of chunks: none", why);
     err = cursor_decode(buf_bytes(&sink->cursor), &at, why);
     if (err != OK)
         return err;
     if (at.step != STEP_DONE || end->number != sink->next_number)
-        return differs(sink, "number of chunks", why);
+        return mismatch_error(sink, "number of chunks", why);
 
     if (end->target.index != sink->target.index || end->target.term != sink->target.term)
-        return differs(sink, "target", why);
+        return mismatch_error(sink, "target", why);
     if (end->counts_count != STORE_FAMILIES || memcmp(end->counts, sink->counts, sizeof(sink->counts)) != 0)
-        return differs(sink, "number of rows", why);
-    if (!hash128_is_equal(end->digest, sink->run.digest))
-        return differs(sink, "digest", why);
-    return check_state(sink, why);
+        return mismatch_error(sink, "number of rows", why);
+    if (!hash128_is_equal(end->digest, sink->tally.digest))
+        return mismatch_error(sink, "digest", why);
+    return check_slot_counts(sink, why);
 }
 
-static void remove_marker(struct msg_sink *sink, struct store_batch *batch)
+/* Adds to batch the removal of the two slot values that mark an unfinished install. An empty value removes a row. */
+static void remove_install_values(struct msg_sink *sink, struct store_batch *batch)
 {
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, BYTES_NONE);
     store_put_slot_value(batch, sink->slot, STORE_SLOT_SINK, BYTES_NONE);
@@ -396,11 +426,11 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
 
     /* The applied position must describe exactly the rows that are in the store. */
     assert(store_batch_count(sink->batch) == 0);
-    assert(hash128_is_equal(end->digest, sink->saved.digest));
+    assert(hash128_is_equal(end->digest, sink->saved_tally.digest));
 
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);
-    remove_marker(sink, batch);
-    slot_forget(sink->msg, sink->slot);
+    remove_install_values(sink, batch);
+    slot_forget(sink->msg, sink->slot); /* removes the slot from the caches in memory */
     return OK;
 }

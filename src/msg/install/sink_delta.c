@@ -13,6 +13,25 @@
  * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
  * the changes by edits (row_edit.excess). To keep batches small, at most DELETED_RANGES_PER_STEP existing ranges are
  * replaced at a time. After each such step, the store has one valid deleted range for the part that is done.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   sends the rows, and the sink writes them on the receiver. A delta is an install that sends only what has changed
+ *   since a log index, the base.
+ * - The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`).
+ * - The tally is the counts and the digest (the sum of the hashes) of the rows that the receiver has so far.
+ * - The open batch is the changes that the sink has collected, but not yet written. All reads pass NULL as the
+ *   snapshot, and so see all that is written.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
+ *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
+ *   been removed.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ * - A user row says that a user has written in a channel. These rows form the index of users.
+ * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
  */
 #include <string.h>
 
@@ -26,20 +45,21 @@ enum { DELETED_RANGES_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
 /* ---- values of the slot ------------------------------------------------------------------------ */
 /* Removes the delete records with a log index in `range` that the source no longer has, because it has raised its floor
  * to `floor`. */
-static enum err collect(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
+static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
 
     /* Write the batch after each RECORDS_PER_STEP records, to keep it small. A shorter round is the last one. */
     for (uint32_t count = RECORDS_PER_STEP; err == OK && count == RECORDS_PER_STEP;) {
-        struct store_iter *iter = store_iter_delete_log(sink->store, NULL, sink->slot, NULL, range.start, range.end);
+        struct store_iter *iter =
+            store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
         for (count = 0; count < RECORDS_PER_STEP && store_iter_next(iter); count++) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
             range.start = record->log_index + 1;
             if (floor_removes(floor, record)) {
-                sink_sub(sink, row_delete_record_hash(sink->slot, record));
-                assert_in_tests(sink->run.state.delete_records > 0);
-                sink->run.state.delete_records--;
+                sink_digest_sub(sink, row_delete_record_hash(sink->slot, record));
+                assert_in_tests(sink->tally.state.delete_records > 0);
+                sink->tally.state.delete_records--;
                 store_remove_delete_record(sink->batch, sink->slot, record);
             }
         }
@@ -48,48 +68,51 @@ static enum err collect(struct msg_sink *sink, struct floor floor, struct range 
             return sink_fault(sink, err, "delete log", why);
 
         if (count == RECORDS_PER_STEP)
-            err = sink_write(sink, why);
+            err = sink_write_batch(sink, why);
     }
     return err;
 }
 
-/* Takes over the source's floor, and removes what RAISE_FLOOR has removed there: delete records, ended jobs and
- * proofs. */
+/* Adopts the source's floor, which is encoded in `value`. Removes what the source has removed when it raised its
+ * floor: old delete records, ended delete jobs, and proofs (the rows that say when all nodes had purged deletes). */
 static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct why *why)
 {
-    struct floor old = sink->run.state.floor, floor;
+    struct floor old = sink->tally.state.floor, floor;
     if (!floor_decode(value, &floor) || floor.index < old.index || floor.requested < old.requested)
         return why_set(why, ERR_CORRUPT, "a floor of slot %u that is malformed or below the current one", sink->slot);
     if (floor.index == old.index && floor.requested == old.requested)
         return OK;
 
+    /* The records to remove lie in two ranges of log indexes (floor_part), because those of deletes that a client
+     * has requested have a floor of their own, floor.requested. */
     enum err err = OK;
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
-        err = collect(sink, floor, floor_part(old, floor, part), why);
+        err = remove_old_records(sink, floor, floor_part(old, floor, part), why);
 
     struct arena arena;
-    struct expired_jobs jobs; /* the source sends the renewed ones, because they have changed */
+    struct expired_jobs jobs; /* only .removed is needed: the source sends the rows of the renewed jobs */
     arena_init(&arena);
     if (err == OK)
         err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
                                 floor.requested, &jobs, why);
-    struct hash128 proofs = {0};
+    struct hash128 proofs_hash = {0};
     if (err == OK)
-        err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs, why);
+        err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs_hash, why);
 
     if (err == OK) {
-        sink_sub(sink, proofs);
-        sink_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
-        sink->run.state.floor = floor;
+        sink_digest_sub(sink, proofs_hash);
+        sink_digest_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
+        sink->tally.state.floor = floor;
     }
     arena_done(&arena);
     return err;
 }
 
-/* Takes over the source's dedup generations, and removes the rows of those that it has dropped. */
+/* Adopts the source's list of dedup generations, which is encoded in `value`. Removes the rows of the generations
+ * that the source no longer has. */
 static enum err merge_generations(struct msg_sink *sink, struct bytes value, struct why *why)
 {
-    struct slot_state old = sink->run.state;
+    struct slot_state old = sink->tally.state;
     enum err err = sink_set_generations(sink, value, why);
     if (err != OK)
         return err;
@@ -98,20 +121,23 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
         const struct generation *generation = &old.generations[i];
         if (sink_find_generation(sink, generation->id) == NULL && generation->rows != 0) {
             store_remove_dedup_generation(sink->batch, sink->slot, generation->id);
-            sink_sub(sink, generation->digest);
+            sink_digest_sub(sink, generation->digest);
         }
     }
     return OK;
 }
 
-/* Empties the index of users. The delta sends it again after the jobs (source_delta.c). */
-static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
+/* Empties the index of users, and sets *ret_has_removed if it had a row; the caller initializes that to false.
+ * Called when the source has removed some user rows, because no row says which. The delta then sends all remaining
+ * ones again (source_delta.c). */
+static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
-    struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, /* from_uid */ BYTES_NONE,
+                                                       /* after */ (struct channel){0});
     while (store_iter_next(iter)) {
         struct bytes from_uid;
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
-        sink_sub(sink, row_user_channel_hash(sink->slot, store_iter_channel(iter), from_uid, row));
+        sink_digest_sub(sink, row_user_channel_hash(sink->slot, store_iter_channel(iter), from_uid, row));
         *ret_has_removed = true;
     }
     enum err err = store_iter_done(iter);
@@ -123,9 +149,10 @@ static enum err remove_user_channels(struct msg_sink *sink, bool *ret_has_remove
     return OK;
 }
 
-/* Replaces a slot value. A new floor, new generations and a missed DROP_SENDERS also remove rows. */
-static enum err merge_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                            struct why *why)
+/* Replaces a slot value. Three values also remove rows when they change: the floor, the dedup generations, and the
+ * log index of the last DROP_SENDERS, the command that removes user rows. */
+static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                                 struct why *why)
 {
     enum store_slot_key key = (enum store_slot_key)row->number;
     enum err err = OK;
@@ -143,59 +170,63 @@ static enum err merge_value(struct msg_sink *sink, const struct store_row *row, 
     else if (err != OK)
         return sink_fault(sink, err, "values", why);
 
-    sink_sub(sink, msg_slot_value_hash(sink->slot, key, old));
-    sink_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
+    sink_digest_sub(sink, msg_slot_value_hash(sink->slot, key, old));
+    sink_digest_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* The user rows go in the same batch as the value, so that an interrupted delta cannot leave one without the
-     * other. */
+    /* If the receiver has missed a DROP_SENDERS, remove all user rows. Do it in the same batch as the value, so that
+     * an interrupted delta cannot store the value and keep the rows. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     if (!has_missed_drop)
         return OK;
 
     bool has_removed = false;
-    err = remove_user_channels(sink, &has_removed, why);
+    err = remove_all_user_rows(sink, &has_removed, why);
     if (err != OK || !has_removed)
         return err;
-    return sink_write(sink, why); /* later reads must see the removal */
+    return sink_write_batch(sink, why); /* later reads must see the removal */
 }
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
-static enum err merge_record(struct msg_sink *sink, const struct store_row *row, struct why *why)
+/* Adds a delete record, unless the receiver already has one with this log index. */
+static enum err merge_delete_record(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    struct row_delete_record own;
-    enum err err = store_get_delete_record(sink->store, NULL, sink->slot, row->number, &sink->value, &own);
+    struct row_delete_record existing;
+    enum err err = store_get_delete_record(sink->store, NULL, sink->slot, row->number, &sink->value, &existing);
     if (err == OK)
         return OK;
     if (err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "delete log", why);
 
-    sink->run.state.delete_records++;
-    sink_add(sink, row_delete_record_hash(sink->slot, &row->record));
+    sink->tally.state.delete_records++;
+    sink_digest_add(sink, row_delete_record_hash(sink->slot, &row->record));
     store_put_delete_record(sink->batch, sink->slot, &row->record);
     return OK;
 }
 
-static enum err merge_channel(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                              struct why *why)
+/* Stores a channel row, unless the receiver's row was written at the same or a later log index. */
+static enum err merge_channel_row(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                                  struct why *why)
 {
-    struct row_channel own;
-    enum err err = store_get_channel(sink->store, NULL, sink->slot, row->channel, &sink->value, &own);
+    struct row_channel existing;
+    enum err err = store_get_channel(sink->store, NULL, sink->slot, row->channel, &sink->value, &existing);
     if (err == OK) {
-        if (own.log_index >= row->channel_row.log_index)
+        if (existing.log_index >= row->channel_row.log_index)
             return OK;
-        sink_sub(sink, row_channel_hash(sink->slot, row->channel, &own));
+        sink_digest_sub(sink, row_channel_hash(sink->slot, row->channel, &existing));
     } else if (err == ERR_NOT_FOUND) {
-        sink->run.state.channels++;
+        sink->tally.state.channels++;
     } else {
         return sink_fault(sink, err, "channels", why);
     }
 
-    sink_add(sink, row_channel_hash(sink->slot, row->channel, &row->channel_row));
+    sink_digest_add(sink, row_channel_hash(sink->slot, row->channel, &row->channel_row));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
 
+/* Stores a dedup row, unless the receiver's row has the same or a later log index. Keeps the row count and the
+ * digest of its generation up to date. */
 static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
@@ -205,16 +236,16 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
                        sink->slot);
     }
 
-    struct row_dedup own;
-    enum err err = store_get_dedup(sink->store, NULL, sink->slot, row->number, row->channel, row->dedup_id, &own);
+    struct row_dedup existing;
+    enum err err = store_get_dedup(sink->store, NULL, sink->slot, row->number, row->channel, row->dedup_id, &existing);
     if (err == OK) {
-        if (own.log_index >= row->dedup.log_index)
+        if (existing.log_index >= row->dedup.log_index)
             return OK;
-        struct hash128 old = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &own);
+        struct hash128 old = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &existing);
         assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, old);
-        sink_sub(sink, old);
+        sink_digest_sub(sink, old);
     } else if (err != ERR_NOT_FOUND) {
         return sink_fault(sink, err, "dedup rows", why);
     }
@@ -222,17 +253,17 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
     struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
-    sink_add(sink, hash);
+    sink_digest_add(sink, hash);
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
 
 /* ---- deleted ranges ---------------------------------------------------------------------------- */
-/* Subtracts the messages in [from, to] from the digest, without removing their rows. No existing deleted range may
- * overlap these seqs. `before`: the running totals at seq from - 1. If there are messages, extends [*first, *last] to
- * include them; the caller removes the rows in that range. */
-static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
-                         struct totals before, uint64_t *first, uint64_t *last, struct why *why)
+/* Subtracts the messages in the gap [from, to] from the digest, without removing their rows. No existing deleted
+ * range may overlap these seqs. `before`: the running totals at seq from - 1. If there are messages, extends
+ * [*first, *last] to include them (*first 0: empty so far); the caller removes the rows in that range. */
+static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
+                             struct totals before, uint64_t *first, uint64_t *last, struct why *why)
 {
     uint64_t seq;
     struct row_message row;
@@ -245,19 +276,21 @@ static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t
     if (err != OK)
         return sink_fault(sink, err, "messages", why);
 
-    sink_sub(sink, hash128_sub(row.totals.digest, before.digest));
+    /* The sum of their hashes is the difference between the running totals of the last of them and `before`. */
+    sink_digest_sub(sink, hash128_sub(row.totals.digest, before.digest));
     if (*first == 0)
         *first = from;
     *last = seq;
     return OK;
 }
 
-/* Removes the seqs in [from, to] from the index of edited messages, and their excess from the digest. */
-static enum err drop_edits(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to, struct why *why)
+/* For messages that are being removed: removes the seqs in [from, to] from the index of edited messages. Subtracts
+ * the excess of their edits from the digest, because subtract_gap has subtracted the messages as first stored. */
+static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to, struct why *why)
 {
     struct store_iter *iter = store_iter_edits(sink->store, NULL, sink->slot, channel, from, to);
     while (store_iter_next(iter)) {
-        sink_sub(sink, store_iter_edit(iter)->excess.digest);
+        sink_digest_sub(sink, store_iter_edit(iter)->excess.digest);
         store_remove_edit(sink->batch, sink->slot, channel, store_iter_seq(iter));
     }
     enum err err = store_iter_done(iter);
@@ -268,43 +301,43 @@ static enum err drop_edits(struct msg_sink *sink, struct channel channel, uint64
  * Removes up to DELETED_RANGES_PER_STEP existing deleted ranges inside `received`, and the messages between them. The
  * part of `received` that is done ends at *ret_end, with the running totals *ret_at_end.
  */
-static enum err replace_inside(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
-                               uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
+static enum err remove_inside_range(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
+                                    uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_deleted(sink->store, NULL, sink->slot, channel, received->start, received->end, false);
-    uint64_t next = received->start, first = 0, last = 0;
-    struct totals before = received->before_start;
+    struct store_iter *iter = store_iter_deleted(sink->store, NULL, sink->slot, channel, received->start, received->end,
+                                                 /* descending */ false);
+    uint64_t next = received->start, first = 0, last = 0; /* [first, last]: the messages to remove */
+    struct totals before = received->before_start; /* the running totals before `next`, the first seq not handled yet */
     uint32_t count = 0;
     enum err err = OK;
 
     /* Replace each existing range, and drop the messages in the gap before it. */
     while (err == OK && count < DELETED_RANGES_PER_STEP && store_iter_next(iter)) {
-        const struct row_deleted *own = store_iter_deleted_row(iter);
-        if (own->start < received->start || own->end > received->end) {
+        const struct row_deleted *existing = store_iter_deleted_row(iter);
+        if (existing->start < received->start || existing->end > received->end) {
             err = why_set(why, ERR_CORRUPT,
                           "slot %u: the deleted range %" PRIu64 "-%" PRIu64 " is not inside %" PRIu64 "-%" PRIu64,
-                          sink->slot, own->start, own->end, received->start, received->end);
+                          sink->slot, existing->start, existing->end, received->start, received->end);
             break;
         }
 
-        err = drop_gap(sink, channel, next, own->start - 1, before, &first, &last, why);
-        sink_sub(sink, row_deleted_hash(sink->slot, channel, own));
-        store_remove_deleted(sink->batch, sink->slot, channel, &own->start, 1);
-        next = own->end + 1;
-        before = own->at_end;
+        err = subtract_gap(sink, channel, next, existing->start - 1, before, &first, &last, why);
+        sink_digest_sub(sink, row_deleted_hash(sink->slot, channel, existing));
+        store_remove_deleted(sink->batch, sink->slot, channel, &existing->start, /* count */ 1);
+        next = existing->end + 1;
+        before = existing->at_end;
         count++;
     }
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        err = sink_fault(sink, done, "deleted ranges", why);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        err = sink_fault(sink, iter_err, "deleted ranges", why);
 
-    /* If the limit was reached, the part that is done ends with the last replaced range. Otherwise the last gap
-     * remains. */
+    /* If the limit was reached, the part that is done ends with the last replaced range. Otherwise handle the gap
+     * after that range too, which completes `received`. */
     *ret_end = next - 1;
     *ret_at_end = before;
     if (err == OK && count < DELETED_RANGES_PER_STEP) {
-        err = drop_gap(sink, channel, next, received->end, before, &first, &last, why);
+        err = subtract_gap(sink, channel, next, received->end, before, &first, &last, why);
         *ret_end = received->end;
         *ret_at_end = received->at_end;
     }
@@ -316,7 +349,7 @@ static enum err replace_inside(struct msg_sink *sink, struct channel channel, co
     assert_in_tests(last <= *ret_end);
 
     store_remove_messages(sink->batch, sink->slot, channel, first, last);
-    return drop_edits(sink, channel, first, last, why);
+    return remove_edits(sink, channel, first, last, why);
 }
 
 /* Stores a received deleted range in place of the existing ranges and messages inside it. */
@@ -328,32 +361,32 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
         return why_set(why, ERR_CORRUPT, "invalid deleted range in slot %u", sink->slot);
 
     /* The cached deleted ranges of the channel are about to become outdated. */
-    sink_channel_leave(sink);
+    sink_unload_channel(sink);
     for (;;) {
-        struct row_deleted done = *received;
-        enum err err = replace_inside(sink, row->channel, received, &done.end, &done.at_end, why);
+        struct row_deleted replaced = *received;
+        enum err err = remove_inside_range(sink, row->channel, received, &replaced.end, &replaced.at_end, why);
         if (err != OK)
             return err;
-        assert_in_tests(done.end >= received->start);
-        assert_in_tests(done.end <= received->end);
+        assert_in_tests(replaced.end >= received->start);
+        assert_in_tests(replaced.end <= received->end);
 
-        sink->has_deleted_ranges = true;
-        sink_add(sink, row_deleted_hash(sink->slot, row->channel, &done));
-        if (done.end == received->end) {
+        sink->batch_has_ranges = true;
+        sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &replaced));
+        if (replaced.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
             return OK;
         }
 
         /* Only a part is done. Store it as a valid deleted range, which the next round replaces like any other. */
-        store_put_deleted(sink->batch, sink->slot, row->channel, &done);
-        err = sink_write(sink, why);
+        store_put_deleted(sink->batch, sink->slot, row->channel, &replaced);
+        err = sink_write_batch(sink, why);
         if (err != OK)
             return err;
     }
 }
 
 /* ---- messages ------------------------------------------------------------------------------------------ */
-void sink_channel_leave(struct msg_sink *sink)
+void sink_unload_channel(struct msg_sink *sink)
 {
     if (sink->channel.deleted_ranges != NULL) {
         /* next_deleted_range has already reported any error. */
@@ -364,7 +397,7 @@ void sink_channel_leave(struct msg_sink *sink)
     sink->channel.is_loaded = false;
 }
 
-/* Moves to the next deleted range of the loaded channel. After the last one, it closes the iterator. */
+/* Moves to the next deleted range of the channel in sink->channel. After the last one, it closes the iterator. */
 static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
 {
     struct sink_channel *channel = &sink->channel;
@@ -380,53 +413,56 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Loads the receiver's last seq and deleted ranges of the channel, before the message `seq` is merged. */
+/* Loads into sink->channel what the receiver has of the channel: the seq of its last message, and its deleted ranges
+ * from `seq` on. Does nothing if that channel is loaded already. May write the open batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
-    struct sink_channel *own = &sink->channel;
-    struct channel loaded = {own->type, bytes_of(own->id, own->id_len)};
-    if (own->is_loaded && channel_is_equal(loaded, channel))
+    struct sink_channel *loaded_channel = &sink->channel;
+    struct channel loaded_name = {loaded_channel->type, bytes_of(loaded_channel->id, loaded_channel->id_len)};
+    if (loaded_channel->is_loaded && channel_is_equal(loaded_name, channel))
         return OK;
 
     /* The reads below must see the deleted ranges that this chunk has brought. */
     enum err err = OK;
-    if (sink->has_deleted_ranges) {
-        err = sink_write(sink, why);
+    if (sink->batch_has_ranges) {
+        err = sink_write_batch(sink, why);
         if (err != OK)
             return err;
     }
 
-    sink_channel_leave(sink);
-    own->type = channel.type;
-    own->id_len = (uint32_t)channel.id.len;
-    memcpy(own->id, channel.id.data, channel.id.len);
+    sink_unload_channel(sink);
+    loaded_channel->type = channel.type;
+    loaded_channel->id_len = (uint32_t)channel.id.len;
+    memcpy(loaded_channel->id, channel.id.data, channel.id.len);
 
     struct row_message row;
-    err = store_find_message_before(sink->store, NULL, sink->slot, channel, MSG_SEQ_MAX, &sink->value, &own->last_seq,
-                                    &row);
+    err = store_find_message_before(sink->store, NULL, sink->slot, channel, MSG_SEQ_MAX, &sink->value,
+                                    &loaded_channel->last_seq, &row);
     if (err == ERR_NOT_FOUND)
-        own->last_seq = 0;
+        loaded_channel->last_seq = 0;
     else if (err != OK)
         return sink_fault(sink, err, "messages", why);
 
-    own->deleted_ranges = store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, false);
+    loaded_channel->deleted_ranges =
+        store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, /* descending */ false);
     err = next_deleted_range(sink, why);
-    own->is_loaded = err == OK;
+    loaded_channel->is_loaded = err == OK;
     return err;
 }
 
-/* Sets *ret to whether an existing deleted range contains seq. The messages of a channel must arrive in seq order. */
-static enum err is_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
+/* Sets *ret to whether an existing deleted range of the loaded channel contains seq. It only moves forward, so the
+ * messages of a channel must arrive in seq order. */
+static enum err check_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
 {
-    const struct sink_channel *own = &sink->channel;
-    assert(own->is_loaded);
-    assert(!sink->has_deleted_ranges); /* the iterator would miss them, and a deleted message would return */
-    while (own->has_deleted_range && own->deleted_range.end < seq) {
+    const struct sink_channel *loaded_channel = &sink->channel;
+    assert(loaded_channel->is_loaded);
+    assert(!sink->batch_has_ranges); /* the iterator would miss them, and a deleted message would return */
+    while (loaded_channel->has_deleted_range && loaded_channel->deleted_range.end < seq) {
         enum err err = next_deleted_range(sink, why);
         if (err != OK)
             return err;
     }
-    *ret = own->has_deleted_range && own->deleted_range.start <= seq;
+    *ret = loaded_channel->has_deleted_range && loaded_channel->deleted_range.start <= seq;
     return OK;
 }
 
@@ -436,6 +472,7 @@ static uint64_t changed_index(const struct row_message *row)
     return MAX(message_id_log_index(row->message_id), row->edit.log_index);
 }
 
+/* Stores a message with its index rows, unless the receiver has deleted it, or has the same or a later version. */
 static enum err merge_message(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                               struct why *why)
 {
@@ -443,24 +480,24 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
     bool deleted = false;
     enum err err = load_channel(sink, row->channel, row->number, why);
     if (err == OK)
-        err = is_deleted(sink, row->number, &deleted, why);
+        err = check_deleted(sink, row->number, &deleted, why);
     if (err != OK || deleted)
         return err;
 
     /* Only a seq up to the receiver's last one can have a row already. The later version stays. */
     if (row->number <= sink->channel.last_seq) {
-        struct row_message own;
-        err = store_get_message(sink->store, NULL, sink->slot, row->channel, row->number, &sink->value, &own);
+        struct row_message existing;
+        err = store_get_message(sink->store, NULL, sink->slot, row->channel, row->number, &sink->value, &existing);
         if (err == OK) {
-            if (changed_index(&own) >= changed_index(&row->message))
+            if (changed_index(&existing) >= changed_index(&row->message))
                 return OK;
-            sink_sub(sink, row_message_hash(sink->slot, row->channel, row->number, &own));
+            sink_digest_sub(sink, row_message_hash(sink->slot, row->channel, row->number, &existing));
         } else if (err != ERR_NOT_FOUND) {
             return sink_fault(sink, err, "messages", why);
         }
     }
 
-    sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+    sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
     if (row->message.edit.log_index != 0)
         store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
     store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
@@ -478,62 +515,65 @@ struct hash128 user_row_hash(const struct store_row *row)
     return row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
+/* Stores the row of a delete job (a delete across many channels), unless the receiver's row is as new. */
 static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     const struct row_delete_job *received = &row->delete_job;
-    struct row_delete_job own;
-    enum err err = store_get_delete_job(sink->store, NULL, sink->slot, row->number, &sink->value, &own);
+    struct row_delete_job existing;
+    enum err err = store_get_delete_job(sink->store, NULL, sink->slot, row->number, &sink->value, &existing);
     if (err != OK && err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "delete jobs", why);
     bool is_known = err == OK;
-    if (is_known && own.changed_index >= received->changed_index)
+    if (is_known && existing.changed_index >= received->changed_index)
         return OK;
 
-    /* A finished job may have removed user rows, and no longer says whose. So remove them all: the source sends the
-     * remaining ones again. */
-    bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || own.state == DELETE_JOB_RUNNING);
+    /* A job for users that is done may have removed their user rows. It no longer says whose, because it gives up
+     * the names when it ends ("withheld"). So remove all user rows: the source sends the remaining ones again. */
+    bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || existing.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
-        err = remove_user_channels(sink, &has_removed, why);
+        err = remove_all_user_rows(sink, &has_removed, why);
         if (err != OK)
             return err;
     }
 
     if (is_known)
-        sink_sub(sink, row_delete_job_hash(sink->slot, &own));
-    sink_add(sink, user_row_hash(row));
-    store_put_delete_job(sink->batch, sink->slot, is_known ? &own : NULL, received);
-    return has_removed ? sink_write(sink, why) : OK; /* later reads must see the removal */
+        sink_digest_sub(sink, row_delete_job_hash(sink->slot, &existing));
+    sink_digest_add(sink, user_row_hash(row));
+    store_put_delete_job(sink->batch, sink->slot, is_known ? &existing : NULL, received);
+    return has_removed ? sink_write_batch(sink, why) : OK; /* later reads must see the removal */
 }
 
-static enum err merge_user_channel(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
-                                   struct why *why)
+/* Stores a user row, unless the receiver's row was written at the same or a later log index. */
+static enum err merge_user_row(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
+                               struct why *why)
 {
-    struct row_user_channel own;
-    enum err err = store_get_user_channel(sink->store, NULL, sink->slot, row->from_uid, row->channel, &own);
-    if (err == OK && user_row_changed_index(&own) >= user_row_changed_index(&row->user_channel))
+    struct row_user_channel existing;
+    enum err err = store_get_user_channel(sink->store, NULL, sink->slot, row->from_uid, row->channel, &existing);
+    if (err == OK && user_row_changed_index(&existing) >= user_row_changed_index(&row->user_channel))
         return OK;
 
     if (err == OK)
-        sink_sub(sink, row_user_channel_hash(sink->slot, row->channel, row->from_uid, &own));
+        sink_digest_sub(sink, row_user_channel_hash(sink->slot, row->channel, row->from_uid, &existing));
     else if (err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "channels of users", why);
-    sink_add(sink, user_row_hash(row));
+    sink_digest_add(sink, user_row_hash(row));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
 
-/* Adds a proof. Its row never changes. The receiver has it already if an earlier delta was interrupted. */
+/* Adds a proof, a row that says when all nodes had purged the deletes up to a log index. A proof never changes. The
+ * receiver has it already if an earlier delta was interrupted. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    struct row_proof own;
-    enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &own);
-    if (err == OK && own.purged == row->proof.purged)
+    struct row_proof existing;
+    enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &existing);
+    if (err == OK && existing.purged == row->proof.purged)
         return OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "proofs", why);
 
-    sink_add(sink, user_row_hash(row));
+    sink_digest_add(sink, user_row_hash(row));
     store_put_proof(sink->batch, sink->slot, &row->proof);
     return OK;
 }
@@ -544,15 +584,15 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     assert(row->slot == sink->slot);
     switch (row->family) {
     case STORE_SLOTS:
-        return merge_value(sink, row, raw, why);
+        return merge_slot_value(sink, row, raw, why);
     case STORE_MESSAGES:
         return merge_message(sink, row, raw, why);
     case STORE_CHANNELS:
-        return merge_channel(sink, row, raw, why);
+        return merge_channel_row(sink, row, raw, why);
     case STORE_DELETED:
         return merge_deleted_range(sink, row, raw, why);
     case STORE_DELETE_LOG:
-        return merge_record(sink, row, why);
+        return merge_delete_record(sink, row, why);
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
     case STORE_USERS:
@@ -560,7 +600,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
             return merge_proof(sink, row, why);
         if (row->kind == STORE_USERS_JOB)
             return merge_delete_job(sink, row, why);
-        return merge_user_channel(sink, row, raw, why);
+        return merge_user_row(sink, row, raw, why);
     case STORE_DEFAULT:
     case STORE_INDEXES:
     case STORE_FAMILIES:
@@ -571,19 +611,23 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
 }
 
 /* ---- reading ahead ------------------------------------------------------------------------------------- */
-/* Prefetches the first deleted range from the row's seq on, and the last message up to `seq`. */
-static enum err read_channel_at(struct store *store, const struct store_row *row, uint64_t seq,
-                                struct store_value *value)
+/* Reads into the store's cache the first deleted range of the row's channel from the row's seq on, and the last
+ * message up to `seq`. The results are not used. */
+static enum err prefetch_channel(struct store *store, const struct store_row *row, uint64_t seq,
+                                 struct store_value *value)
 {
-    struct store_iter *iter = store_iter_deleted(store, NULL, row->slot, row->channel, row->number, MSG_SEQ_MAX, false);
+    struct store_iter *iter =
+        store_iter_deleted(store, NULL, row->slot, row->channel, row->number, MSG_SEQ_MAX, /* descending */ false);
     (void)store_iter_next(iter);
     enum err err = store_iter_done(iter);
-    struct row_message own;
-    return err == OK ? store_find_message_before(store, NULL, row->slot, row->channel, seq, value, &seq, &own) : err;
+    struct row_message existing;
+    return err == OK ? store_find_message_before(store, NULL, row->slot, row->channel, seq, value, &seq, &existing)
+                     : err;
 }
 
-/* Prefetches for an edited message the version that it replaces, and for a deleted range the edits inside it. */
-static enum err read_edits(struct store *store, const struct store_row *row, struct store_value *value)
+/* Reads into the store's cache what merging `row` needs because of edits. For an edited message, that is the version
+ * that it replaces. For a deleted range, it is the index rows of the edited messages inside it. */
+static enum err prefetch_edits(struct store *store, const struct store_row *row, struct store_value *value)
 {
     if (row->family == STORE_MESSAGES)
         return store_get_message(store, NULL, row->slot, row->channel, row->number, value, &(struct row_message){0});
@@ -593,22 +637,22 @@ static enum err read_edits(struct store *store, const struct store_row *row, str
     return store_iter_done(iter);
 }
 
-/* Makes the first reads that sink_merge will make for this row. */
-static enum err read_own(struct store *store, const struct store_row *row, struct store_value *value)
+/* Reads into the store's cache the existing rows that sink_merge will read first for this row. */
+static enum err prefetch_existing(struct store *store, const struct store_row *row, struct store_value *value)
 {
-    struct store_row own;
+    struct store_row existing;
     if (row->family == STORE_MESSAGES)
-        return read_channel_at(store, row, MSG_SEQ_MAX, value);
+        return prefetch_channel(store, row, MSG_SEQ_MAX, value);
     if (row->family == STORE_DELETED)
-        return read_channel_at(store, row, row->deleted.end, value);
+        return prefetch_channel(store, row, row->deleted.end, value);
     if (row->family == STORE_CHANNELS)
-        return store_get_channel(store, NULL, row->slot, row->channel, value, &own.channel_row);
+        return store_get_channel(store, NULL, row->slot, row->channel, value, &existing.channel_row);
     if (row->family == STORE_DELETE_LOG)
-        return store_get_delete_record(store, NULL, row->slot, row->number, value, &own.record);
+        return store_get_delete_record(store, NULL, row->slot, row->number, value, &existing.record);
     if (row->family == STORE_DEDUP)
-        return store_get_dedup(store, NULL, row->slot, row->number, row->channel, row->dedup_id, &own.dedup);
+        return store_get_dedup(store, NULL, row->slot, row->number, row->channel, row->dedup_id, &existing.dedup);
     if (row->family == STORE_USERS && row->kind == STORE_USERS_CHANNEL)
-        return store_get_user_channel(store, NULL, row->slot, row->from_uid, row->channel, &own.user_channel);
+        return store_get_user_channel(store, NULL, row->slot, row->from_uid, row->channel, &existing.user_channel);
     return OK;
 }
 
@@ -618,11 +662,15 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     struct chunk_row raw;
     struct store_value value;
     struct buf extra = BUF_INIT;
-    struct channel last = {0}; /* the channel of the previous message */
+    struct channel previous_channel = {0}; /* the channel of the previous message */
+
+    /* This thread handles the rows from `first` up to, but not including, `end`. */
     uint64_t first = (uint64_t)rows->count * share / shares, end = (uint64_t)rows->count * (share + 1) / shares;
     enum err err = OK;
 
     store_value_init(&value);
+
+    /* A row that the receiver lacks is normal. Any other error ends the prefetch. */
     for (uint64_t i = 0; (err == OK || err == ERR_NOT_FOUND) && i < end && chunk_row_next(&reader, &raw); i++) {
         struct store_row row;
         if (i < first)
@@ -633,15 +681,15 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
 
         bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
         if (row.family == STORE_DELETED || is_edited)
-            err = read_edits(msg->store, &row, &value);
+            err = prefetch_edits(msg->store, &row, &value);
 
         /* The sink loads a channel once for a run of its messages, so only the first of them needs these reads. */
         if (row.family == STORE_MESSAGES) {
-            if (channel_is_equal(row.channel, last))
+            if (channel_is_equal(row.channel, previous_channel))
                 continue;
-            last = row.channel;
+            previous_channel = row.channel;
         }
-        err = read_own(msg->store, &row, &value);
+        err = prefetch_existing(msg->store, &row, &value);
     }
 
     store_value_done(&value);

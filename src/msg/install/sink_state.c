@@ -1,8 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How an install begins on the receiver, and how it continues after a restart.
+/*
+ * How an install begins on the receiver, and how it continues after a restart.
  *
  * While an install is unfinished, the slot has two more values: INSTALLING is the caller's marker, SINK is
- * the progress of the sink (sink_fields). The first batch writes both. */
+ * the progress of the sink (sink_fields). The first batch writes both.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
+ *   receiver has already applied, and the target, at which the source has taken its snapshot.
+ * - The progress of a sink is the chunks (pieces of the install) that it has written, and its tally: the counts and the
+ *   digest (the sum of the hashes) of the rows that the receiver has so far.
+ * - A slot value is a small row that belongs to the whole slot.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,10 +25,11 @@
 #include "wire/limits.h"
 
 /* ---- the stored progress ----------------------------------------------------------------------- */
-/* Writes or reads the progress of a sink, which is the value STORE_SLOT_SINK. */
+/* Writes the progress of a sink to the codec, or reads it from there, depending on the codec's direction. The bytes
+ * are the slot value STORE_SLOT_SINK. */
 static void sink_fields(struct codec *codec, struct msg_sink *sink)
 {
-    struct slot_state *state = &sink->run.state;
+    struct slot_state *state = &sink->tally.state;
     struct bytes cursor = buf_bytes(&sink->cursor);
     uint8_t kind = (uint8_t)sink->kind;
 
@@ -27,7 +41,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
 
-    codec_hash(codec, &sink->run.digest);
+    codec_hash(codec, &sink->tally.digest);
     CODEC_NUMBERS(codec, &state->floor.index, &state->floor.requested, &state->channels, &state->delete_records);
     codec_bool(codec, &state->has_generations_row);
     codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
@@ -46,15 +60,15 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     }
 }
 
-void sink_put_state(const struct msg_sink *sink, struct store_batch *batch)
+void sink_put_progress(const struct msg_sink *sink, struct store_batch *batch)
 {
     /* sink_fields would refuse to read any other state back. */
     assert(sink->kind == MSG_INSTALL_DELTA || sink->kind == MSG_INSTALL_FULL);
-    assert(sink->run.state.generations_count >= 1);
+    assert(sink->tally.state.generations_count >= 1);
 
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
-    sink_fields(&codec, (struct msg_sink *)sink);
+    sink_fields(&codec, (struct msg_sink *)sink); /* writing does not change it */
     store_put_slot_value(batch, sink->slot, STORE_SLOT_SINK, buf_bytes(&buf));
     buf_done(&buf);
 }
@@ -75,7 +89,7 @@ void msg_sink_free(struct msg_sink *sink)
 {
     if (sink == NULL)
         return;
-    sink_channel_leave(sink);
+    sink_unload_channel(sink);
     store_batch_free(sink->batch);
     store_value_done(&sink->value);
     buf_done(&sink->cursor);
@@ -84,29 +98,30 @@ void msg_sink_free(struct msg_sink *sink)
 }
 
 /* Loads the progress of an unfinished install. ERR_NOT_FOUND: there is none. */
-static enum err load(struct msg_sink *sink, struct why *why)
+static enum err load_progress(struct msg_sink *sink, struct why *why)
 {
     struct bytes value;
-    enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_SINK, &sink->value, &value);
+    enum err err =
+        store_get_slot_value(sink->store, /* snapshot */ NULL, sink->slot, STORE_SLOT_SINK, &sink->value, &value);
     if (err == ERR_NOT_FOUND)
         return why_set(why, err, "slot %u has no unfinished install", sink->slot);
 
     if (err == OK) {
-        struct codec codec = codec_reader(value, NULL);
+        struct codec codec = codec_reader(value, /* arena */ NULL);
         sink_fields(&codec, sink);
         err = codec_is_done(&codec) ? OK : ERR_CORRUPT;
     }
     if (err != OK)
         return sink_fault(sink, err, "unfinished state", why);
 
-    sink->saved = sink->run;
+    sink->saved_tally = sink->tally;
     return OK;
 }
 
 enum err msg_sink_resume(struct msg *msg, uint32_t slot, struct msg_sink **ret, struct why *why)
 {
     struct msg_sink *sink = sink_new(msg, slot);
-    enum err err = load(sink, why);
+    enum err err = load_progress(sink, why);
     if (err != OK) {
         msg_sink_free(sink);
         return err;
@@ -127,11 +142,12 @@ void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret)
 }
 
 /* ---- begin ----------------------------------------------------------------------------------------- */
-/* Checks that a delta fits this replica, and loads the digest and the counts from which it starts. */
+/* Checks that a delta can be merged into this replica, and loads the tally from which it starts. Errors:
+ * ERR_CONFLICT if it cannot. */
 static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options *options, struct why *why)
 {
     struct row_applied applied;
-    enum err err = store_get_applied(sink->store, NULL, sink->slot, &applied);
+    enum err err = store_get_applied(sink->store, /* snapshot */ NULL, sink->slot, &applied);
     if (err != OK)
         return sink_fault(sink, err, "applied index", why);
     if (options->base > applied.index || applied.index > options->target.index) {
@@ -140,28 +156,31 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        sink->slot, options->base, options->target.index, applied.index);
     }
 
-    /* A delta can replace an unfinished one, and then starts from its digest. But rows of a later target cannot be
-     * taken back. */
-    err = load(sink, why);
+    /* A delta can replace an unfinished delta, and then starts from the tally of that one. But it cannot if the
+     * unfinished one has already written rows for a later target, because they cannot be taken back. */
+    err = load_progress(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
     if (err == OK && sink->has_changed && sink->target.index > options->target.index)
         return why_set(why, ERR_CONFLICT, "slot %u has rows of a delta up to %" PRIu64, sink->slot, sink->target.index);
+
+    /* No install is unfinished, so start from the applied state. */
     if (err == ERR_NOT_FOUND) {
-        sink->run.digest = applied.digest;
-        err = slot_read_state(sink->store, NULL, sink->slot, &sink->run.state, why);
+        sink->tally.digest = applied.digest;
+        err = slot_read_state(sink->store, /* snapshot */ NULL, sink->slot, &sink->tally.state, why);
     }
     return err;
 }
 
-/* Adds the removal of the whole slot to batch, so that a full install starts from nothing. */
+/* Adds the removal of the whole slot to batch, and resets its applied index to 0, so that a full install starts from
+ * nothing. */
 static void begin_full(struct msg_sink *sink, struct store_batch *batch)
 {
-    static const struct row_applied nothing;
-    sink->run.state.generations_count = 1; /* generation 0, until GENERATIONS arrives */
+    static const struct row_applied nothing_applied;
+    sink->tally.state.generations_count = 1; /* generation 0, until STORE_SLOT_GENERATIONS arrives */
     sink->has_changed = true;
     store_remove_slot_state(batch, sink->slot);
-    store_put_applied(batch, sink->slot, &nothing);
+    store_put_applied(batch, sink->slot, &nothing_applied);
 }
 
 enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
@@ -169,7 +188,8 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
 {
     assert(options->marker.len != 0);
 
-    /* The sink changes rows behind the caches. So write the open batch, and drop the slot from memory. */
+    /* The sink changes rows without updating the caches of the code that applies log entries. So write that code's
+     * pending changes, and remove the slot from its caches (slot_forget). */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
@@ -188,33 +208,34 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
         return err;
     }
 
-    /* Reset the progress, because begin_delta may have loaded that of an earlier session. */
+    /* Reset the progress, because begin_delta may have loaded that of an earlier install. The tally stays. */
     sink->kind = options->kind;
     sink->base = options->base;
     sink->target = options->target;
     sink->next_number = sink->rows = sink->bytes = 0;
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
-    sink->saved = sink->run;
+    sink->saved_tally = sink->tally;
 
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
-    sink_put_state(sink, batch);
+    sink_put_progress(sink, batch);
     *ret = sink;
     return OK;
 }
 
 enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch, struct why *why)
 {
-    static const struct row_applied nothing;
+    static const struct row_applied nothing_applied;
     assert(marker.len != 0);
 
+    /* As in msg_sink_begin: write the pending changes of applied entries, and remove the slot from the caches. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
     slot_forget(msg, slot);
 
     store_remove_slot_state(batch, slot);
-    store_put_applied(batch, slot, &nothing);
+    store_put_applied(batch, slot, &nothing_applied);
     store_put_slot_value(batch, slot, STORE_SLOT_SINK, BYTES_NONE);
     store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, marker);
     return OK;

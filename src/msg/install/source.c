@@ -11,6 +11,20 @@
  * each chunk. source_delta.c produces the rows of a delta.
  *
  * A table can be damaged in a place that holds only deleted messages. A full install skips such damage.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   reads the rows on the leader, and the sink writes them on the receiver.
+ * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
+ *   receiver has already applied, and the target, at which the source has taken its snapshot.
+ * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
+ * - A step is the stage of an install that sends one kind of rows (enum install_step). A family is such a kind of rows
+ *   in the store.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - The delete log has a record for each delete. Its floor is the log index up to which old records may have been
+ *   removed.
+ * - A table is one of RocksDB's data files.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -25,21 +39,24 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
-/* A visitor that keeps the log index of the last change. The index of jobs ascends by it. */
-static bool note_job_change(void *last_change, const struct job_entry *entry)
+/* The visitor of find_first_base. The index of ended jobs ascends by the log index of their last change
+ * (entry->number), so the last call leaves the highest one in *last_change. */
+static bool note_last_job_change(void *last_change, const struct job_entry *entry)
 {
     *(uint64_t *)last_change = entry->number;
     return true;
 }
 
-/* Finds the lowest base from which a delta is possible, and the last change of an ended job after that base. */
+/* Sets first_base, the lowest base from which a delta is possible. Also sets last_job_change, the log index at which
+ * an ended delete job last changed after that base: such a job may have removed user rows, so a delta must know of
+ * it. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
-    /* A delta needs the delete records since the base, and cannot express a FORGET, because no row names the
-     * channel. */
+    /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
+     * its name (FORGET), because no row names that channel any more. */
     source->first_base = MAX(source->state.floor.index, source->state.forgotten);
     const struct job_range ended = jobs_changed_after(source->first_base);
-    enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_job_change,
+    enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
                                     &source->last_job_change);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
@@ -133,6 +150,7 @@ bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
     return source_add(writer, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
 }
 
+/* Sends the slot values: the small replicated rows that belong to the whole slot, such as its floor and its counts. */
 enum err source_add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
@@ -158,7 +176,7 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
 }
 
 /* Adds the rows of a family that come after the cursor's key, as they are stored, until the chunk is full. */
-static enum err add_rows(struct chunk_writer *writer, enum store_family family)
+static enum err add_stored_rows(struct chunk_writer *writer, enum store_family family)
 {
     struct msg_source *source = writer->source;
     struct store_raw_range range = {
@@ -172,37 +190,39 @@ static enum err add_rows(struct chunk_writer *writer, enum store_family family)
     return store_raw_done(raw);
 }
 
+/* Runs a step of a full install that only copies the rows of one family. */
 static enum err add_family(struct chunk_writer *writer, enum store_family family, struct why *why)
 {
     assert(writer->source->kind == MSG_INSTALL_FULL);
     assert(writer->at.step == step_of_family(family)); /* the sink expects this order */
-    enum err err = add_rows(writer, family);
+    enum err err = add_stored_rows(writer, family);
     return err == OK ? OK : source_fault(writer->source, err, "rows", why);
 }
 
-/* Moves the cursor to the key of a message, so that the next row comes after it. */
-static void skip_to(struct chunk_writer *writer, struct channel channel, uint64_t seq)
+/* Moves the cursor to the key of the message `seq`, which need not exist, so that the next row comes after it. */
+static void move_cursor_to(struct chunk_writer *writer, struct channel channel, uint64_t seq)
 {
     store_message_key(writer->source->slot, channel, seq, &writer->source->key);
     cursor_set_key(&writer->at, buf_bytes(&writer->source->key));
 }
 
-/* Moves the cursor before the first message of the next channel. *ret_found: there is a next channel. */
-static enum err skip_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found)
+/* Moves the cursor before the first message of the channel after `channel` (empty id: of the slot's first channel).
+ * *ret_found: there is such a channel. */
+static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found)
 {
     const struct msg_source *source = writer->source;
     struct store_iter *iter =
-        store_iter_channels(source->store, source->snapshot, source->slot, -1, BYTES_NONE, channel);
+        store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY, BYTES_NONE, channel);
     *ret_found = store_iter_next(iter);
     if (*ret_found)
-        skip_to(writer, store_iter_channel(iter), 0);
+        move_cursor_to(writer, store_iter_channel(iter), /* seq */ 0);
     return store_iter_done(iter);
 }
 
-/* Called when the iterator has met damage right after the cursor. If the next seq is deleted, or the channel has no
- * more messages, no message is lost, and this moves the cursor past the damage. Otherwise it fails. *ret_found: there
- * are more rows to read. */
-static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struct why *why)
+/* Called when the iterator over the messages has met damage right after the cursor. If the next seq is deleted, or
+ * the channel has no more messages, no message is lost, and this moves the cursor past the damage. Otherwise it
+ * fails. *ret_found: there may be more messages to read. */
+static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_found, struct why *why)
 {
     struct msg_source *source = writer->source;
     struct channel channel = {0};
@@ -210,13 +230,13 @@ static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struc
     struct row_deleted deleted_range;
     struct row_message row;
     if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &seq))
-        return skip_channel(writer, channel, ret_found); /* no row was sent yet: go to the first channel */
+        return skip_to_next_channel(writer, channel, ret_found); /* no row was sent yet: go to the first channel */
 
     /* Skip the rest of a deleted range that contains the next seq. */
     enum err err =
         store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &deleted_range);
     if (err == OK && deleted_range.end > seq) {
-        skip_to(writer, channel, deleted_range.end);
+        move_cursor_to(writer, channel, deleted_range.end);
         *ret_found = true;
         return OK;
     }
@@ -224,28 +244,29 @@ static enum err skip_deleted(struct chunk_writer *writer, bool *ret_found, struc
     /* The next seq is not deleted. If it has no row, the channel has ended. Otherwise the damage hides a message. */
     err = store_get_message(source->store, source->snapshot, source->slot, channel, seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
-        return skip_channel(writer, channel, ret_found);
+        return skip_to_next_channel(writer, channel, ret_found);
     return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged", seq + 1,
                    channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }
 
 enum err source_add_messages(struct chunk_writer *writer, struct why *why)
 {
-    bool is_found = true;
-    enum err err = add_rows(writer, STORE_MESSAGES);
+    bool has_more_rows = true;
+    enum err err = add_stored_rows(writer, STORE_MESSAGES);
 
     /* Damage where only deleted messages were does not stop the install. */
-    while (err == ERR_CORRUPT && is_found) {
-        err = skip_deleted(writer, &is_found, why);
+    while (err == ERR_CORRUPT && has_more_rows) {
+        err = skip_harmless_damage(writer, &has_more_rows, why);
         if (err != OK)
             return err;
-        if (is_found)
-            err = add_rows(writer, STORE_MESSAGES);
+        if (has_more_rows)
+            err = add_stored_rows(writer, STORE_MESSAGES);
     }
     return err == OK ? OK : source_fault(writer->source, err, "messages", why);
 }
 
-static enum err add_step(struct chunk_writer *writer, struct why *why)
+/* Adds the rows of the cursor's step, until the step ends or the chunk is full. */
+static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
 {
     switch ((enum install_step)writer->at.step) {
     case STEP_VALUES:
@@ -274,8 +295,9 @@ static enum err add_step(struct chunk_writer *writer, struct why *why)
     return OK;
 }
 
-/* Moves the cursor to the beginning of the next step of its kind of install. */
-static void leave_step(struct install_cursor *at)
+/* Moves the cursor to the beginning of the next step of its kind of install. After STEP_VALUES, a delta skips the
+ * steps of a full install. */
+static void enter_next_step(struct install_cursor *at)
 {
     assert(at->step != STEP_DONE);
     bool is_last = at->step == STEP_USERS || at->step == STEP_CHANGED_USERS;
@@ -329,9 +351,9 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
 
     /* A step that returns without filling the chunk has sent all its rows. */
     while (err == OK && !writer.is_full && writer.at.step != STEP_DONE) {
-        err = add_step(&writer, why);
+        err = add_rows_of_step(&writer, why);
         if (err == OK && !writer.is_full)
-            leave_step(&writer.at);
+            enter_next_step(&writer.at);
     }
     if (err != OK)
         return err;

@@ -23,6 +23,21 @@
  * The delete records say which seqs were deleted since A. The store merges adjacent deletes into one deleted range.
  * So the start seqs of the deletes are sorted, and each deleted range is looked up only once. At most CHANGES_WINDOW
  * of these seqs are kept at a time.
+ *
+ * Terms:
+ * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
+ *   is its sending side. A delta is an install that sends only what has changed.
+ * - A row is "above the base" if a log entry after A has written it.
+ * - A chunk is the rows that are sent in one piece. Its cursor (writer->at) says where the next chunk begins; at.number
+ *   is the last item sent.
+ * - A seq is the number of a message in its channel: 1, 2, 3, ...
+ * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
+ * - A hole is a range of seqs that an import has added without messages. Skipped seqs were left out, for example by a
+ *   restore. Both are stored as deleted ranges.
+ * - The window (changes->starts) is the start seqs of deletes that are in memory for the current channel.
+ * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
+ *   one period of time, which expire together.
+ * - A user row says that a user has written in a channel.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -30,10 +45,12 @@
 #include "msg/install/installing.h"
 #include "msg/apply/users.h"
 
+/* An iterator is closed after CHANNELS_PER_ITERATOR channels or ROWS_PER_ITERATOR rows, so that none stays open for
+ * long. */
 enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR = 100000 };
 
-/* Asserts that the base is recent enough: a delta reports deletes only through their records, and cannot report a
- * FORGET. */
+/* Asserts that the base is recent enough. A delta reports deletes only through their records, and those up to the
+ * floor may be gone. And it cannot report that a channel was removed together with its name (FORGET). */
 static void assert_delta_is_possible(const struct msg_source *source)
 {
     assert(source->kind == MSG_INSTALL_DELTA);
@@ -49,7 +66,7 @@ enum err source_add_records(struct chunk_writer *writer, struct why *why)
     assert_delta_is_possible(source);
 
     struct store_iter *iter =
-        store_iter_delete_log(source->store, source->snapshot, source->slot, NULL, after + 1, UINT64_MAX);
+        store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL, after + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         struct store_row row = {.family = STORE_DELETE_LOG,
                                 .slot = source->slot,
@@ -71,15 +88,15 @@ static struct channel_rows rows_of(const struct msg_source *source, struct chann
     return (struct channel_rows){source->store, source->snapshot, source->slot, channel, row};
 }
 
-/* Finds the last message at or before seq, and sets *ret_seq to its seq, or to 0 if there is none. *ret_above says
- * whether the message was stored after the log index `base`. */
-static enum err probe(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t seq,
-                      uint64_t *ret_seq, bool *ret_above, struct why *why)
+/* Finds the last message at or before seq, and sets *ret_seq to its seq, or to 0 if there is none. *ret_is_above
+ * says whether the message was stored after the log index `base`; its id contains the log index. */
+static enum err probe_message(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t seq,
+                              uint64_t *ret_seq, bool *ret_is_above, struct why *why)
 {
     struct found_message found;
     enum err err = rows_find_before(rows, seq, &source->value, &found);
     *ret_seq = 0;
-    *ret_above = false;
+    *ret_is_above = false;
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
@@ -87,7 +104,7 @@ static enum err probe(struct msg_source *source, struct channel_rows rows, uint6
 
     assert_in_tests(found.seq <= seq);
     *ret_seq = found.seq;
-    *ret_above = message_id_log_index(found.message_id) > base;
+    *ret_is_above = message_id_log_index(found.message_id) > base;
     return OK;
 }
 
@@ -95,11 +112,13 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
                             uint64_t *ret_first, uint64_t *ret_below, struct why *why)
 {
     uint64_t seq, high = 0, low = 0, below = 0, step = 1;
-    bool above = false;
-    enum err err = probe(source, rows, base, last_seq, &high, &above, why);
+    bool is_above = false;
+    enum err err = probe_message(source, rows, base, last_seq, &high, &is_above, why);
     if (err != OK)
         return err;
-    if (!above) {
+
+    /* If even the last message is not above the base, the channel has no new messages. */
+    if (!is_above) {
         *ret_first = 0;
         *ret_below = high;
         return OK;
@@ -110,20 +129,20 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
      * low were not. */
     bool is_doubling = true;
     while (low + 1 < high) {
-        uint64_t at = low + (high - low) / 2;
+        uint64_t probe_seq = low + (high - low) / 2;
         if (is_doubling && high - low > step) {
-            at = high - step;
+            probe_seq = high - step;
             step *= 2;
         }
 
-        err = probe(source, rows, base, at, &seq, &above, why);
+        err = probe_message(source, rows, base, probe_seq, &seq, &is_above, why);
         if (err != OK)
             return err;
-        if (above) {
+        if (is_above) {
             high = seq;
         } else {
             is_doubling = false;
-            low = at;
+            low = probe_seq;
             below = seq;
         }
     }
@@ -134,8 +153,9 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
     return OK;
 }
 
-/* Sorts changes->starts, removes duplicates, and keeps only the lowest CHANGES_WINDOW seqs. */
-static void tidy_window(struct delta_changes *changes)
+/* Sorts changes->starts, removes duplicates, and keeps only the lowest CHANGES_WINDOW seqs. Sets has_more_starts if
+ * that leaves some out. */
+static void sort_and_trim_window(struct delta_changes *changes)
 {
     if (changes->starts_count > 1)
         qsort(changes->starts, changes->starts_count, sizeof(uint64_t), compare_u64s);
@@ -147,12 +167,13 @@ static void tidy_window(struct delta_changes *changes)
 
     if (kept > CHANGES_WINDOW) {
         kept = CHANGES_WINDOW;
-        changes->is_cut = true;
+        changes->has_more_starts = true;
     }
     changes->starts_count = kept;
 }
 
-/* Adds a seq to changes->starts. The array has room for two windows, so that it is sorted only now and then. */
+/* Adds a seq to changes->starts, unless an earlier window has covered it. The array has room for two windows, so
+ * that it is sorted only now and then. */
 static void add_start(struct delta_changes *changes, uint64_t start)
 {
     if (start <= changes->window_after)
@@ -160,17 +181,19 @@ static void add_start(struct delta_changes *changes, uint64_t start)
     if (changes->starts == NULL)
         changes->starts = alloc_array(2 * CHANGES_WINDOW, sizeof(uint64_t));
     if (changes->starts_count == 2 * CHANGES_WINDOW)
-        tidy_window(changes);
+        sort_and_trim_window(changes);
     changes->starts[changes->starts_count++] = start;
 }
 
 /* Holes and skipped seqs have no delete record. Any that the receiver lacks have higher seqs than its last message
  * (changes->below). So this adds the starts of all deleted ranges above that seq to changes->starts. */
-static enum err add_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
+static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
     struct store_iter *iter =
-        rows_iter_deleted(rows, MAX(changes->below, changes->window_after) + 1, MSG_SEQ_MAX, false);
+        rows_iter_deleted(rows, MAX(changes->below, changes->window_after) + 1, MSG_SEQ_MAX, /* descending */ false);
+
+    /* Read one more than fits into the window, so that sort_and_trim_window notices that more follow. */
     for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
         add_start(changes, store_iter_deleted_row(iter)->start);
     enum err err = store_iter_done(iter);
@@ -178,15 +201,16 @@ static enum err add_holes(struct msg_source *source, struct channel_rows rows, s
 }
 
 /* Fills changes->starts with the start seq of each range that was deleted since the base. Keeps only the lowest
- * CHANGES_WINDOW starts above `after`. */
+ * CHANGES_WINDOW starts above the seq `after`. Also raises changes->max_end to the highest seq deleted since the
+ * base. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
     changes->starts_count = 0;
-    changes->is_cut = false;
+    changes->has_more_starts = false;
     changes->window_after = after;
 
-    enum err err = changes->has_deleted_ranges ? add_holes(source, rows, why) : OK;
+    enum err err = changes->has_deleted_ranges ? add_starts_of_holes(source, rows, why) : OK;
     if (err != OK)
         return err;
 
@@ -203,12 +227,13 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
         }
     }
 
-    tidy_window(changes);
+    sort_and_trim_window(changes);
     err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* Fills source->changes for a channel, unless it already describes that channel. */
+/* Finds what has changed in a channel since the base, and stores it in source->changes, unless that already
+ * describes this channel. */
 static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
@@ -220,7 +245,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->is_loaded = false;
     changes->max_end = 0;
     changes->starts_count = 0;
-    changes->is_cut = false;
+    changes->has_more_starts = false;
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
 
@@ -229,7 +254,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
 
     /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
     if (err == OK && row->log_index > source->base)
-        err = load_window(source, rows_of(source, channel, row), 0, why);
+        err = load_window(source, rows_of(source, channel, row), /* after */ 0, why);
     if (err != OK)
         return err;
 
@@ -240,15 +265,16 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     return OK;
 }
 
-/* Returns whether a message that was appended after the base may have been deleted. */
-static bool needs_scan(const struct delta_changes *changes)
+/* Returns whether a message that was stored after the base may have been deleted: a delete has reached beyond the
+ * last older message. The dedup row of such a message can only be found by a scan. */
+static bool needs_dedup_scan(const struct delta_changes *changes)
 {
     return changes->max_end > changes->below;
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
 /* Adds the deleted range around each seq in changes->starts, until the chunk is full. */
-static enum err add_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
+static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
@@ -286,8 +312,8 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
             err = load_window(writer->source, rows, writer->at.number, why);
         }
         if (err == OK)
-            err = add_window(writer, rows, why);
-        if (err != OK || writer->is_full || !changes->is_cut)
+            err = add_ranges_of_window(writer, rows, why);
+        if (err != OK || writer->is_full || !changes->has_more_starts)
             return err;
 
         /* The window did not have all starts. Load those after the last range that was sent. */
@@ -297,13 +323,15 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
     }
 }
 
-/* Adds the dedup row of a message, unless its generation was dropped, or the row belongs to an earlier message. */
+/* Adds the dedup row of a message, unless its generation has expired, or the row with that key belongs to another
+ * message. If the row does not fit, writer->is_full tells the caller. */
 static enum err add_dedup_row(struct chunk_writer *writer, struct channel channel, const struct row_message *row,
                               struct why *why)
 {
     struct msg_source *source = writer->source;
 
-    /* The row is in the last generation that began before the message was stored. */
+    /* The row is in the last generation that began before the message was stored. The id of a generation is the log
+     * index at which it began. */
     uint64_t index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
     while (i > 0 && source->state.generations[i - 1].id >= index)
@@ -311,22 +339,24 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     if (row->body.client_msg_no.len == 0 || i == 0)
         return OK; /* the message has no dedup row, or its generation was dropped */
 
-    struct store_row found = {.family = STORE_DEDUP,
-                              .slot = source->slot,
-                              .channel = channel,
-                              .number = source->state.generations[i - 1].id,
-                              .dedup_id = row_dedup_id(channel, row->body.from_uid, row->body.client_msg_no)};
-    enum err err = store_get_dedup(source->store, source->snapshot, source->slot, found.number, channel, found.dedup_id,
-                                   &found.dedup);
+    struct store_row dedup_row = {.family = STORE_DEDUP,
+                                  .slot = source->slot,
+                                  .channel = channel,
+                                  .number = source->state.generations[i - 1].id,
+                                  .dedup_id = row_dedup_id(channel, row->body.from_uid, row->body.client_msg_no)};
+    enum err err = store_get_dedup(source->store, source->snapshot, source->slot, dedup_row.number, channel,
+                                   dedup_row.dedup_id, &dedup_row.dedup);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "dedup rows", why);
 
-    if (err == OK && message_id_of(source->slot, found.dedup.log_index, found.dedup.position) == row->message_id)
-        (void)source_add_row(writer, &found);
+    if (err == OK &&
+        message_id_of(source->slot, dedup_row.dedup.log_index, dedup_row.dedup.position) == row->message_id)
+        (void)source_add_row(writer, &dedup_row);
     return OK;
 }
 
-/* Adds the dedup row of the last message of the previous chunk, which had no room for it. */
+/* PART_DEDUP_ROW: adds the dedup row of the last message of the previous chunk, which had no room for it. Then
+ * returns the cursor to PART_MESSAGES. */
 static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -343,7 +373,7 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
 }
 
 /* Adds the messages that were stored up to the base, and edited after it. */
-static enum err add_edited(struct chunk_writer *writer, struct channel channel, struct why *why)
+static enum err add_edited_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
     struct store_iter *iter = store_iter_edits(source->store, source->snapshot, source->slot, channel,
@@ -361,12 +391,13 @@ static enum err add_edited(struct chunk_writer *writer, struct channel channel, 
             writer->at.number = row.number;
     }
 
-    enum err done = store_iter_done(iter);
-    err = err == OK ? done : err;
+    enum err iter_err = store_iter_done(iter);
+    err = err == OK ? iter_err : err;
     return err == OK ? OK : source_fault(source, err, "edited messages", why);
 }
 
-/* Adds the messages that were stored after the base, each with its dedup row unless a scan finds these. */
+/* Adds the messages that were stored after the base. Each is followed by its dedup row, unless PART_DEDUP_SCAN will
+ * send the dedup rows of this channel. */
 static enum err add_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -375,8 +406,8 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
         return OK;
 
     uint64_t from = writer->at.number >= changes->first ? writer->at.number + 1 : changes->first;
-    struct store_iter *iter =
-        store_iter_messages(source->store, source->snapshot, source->slot, channel, from, MSG_SEQ_MAX, false);
+    struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel, from,
+                                                  MSG_SEQ_MAX, /* descending */ false);
     enum err err = OK;
     while (err == OK && !writer->is_full && store_iter_next(iter)) {
         struct store_row row = {.family = STORE_MESSAGES,
@@ -390,20 +421,21 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
         writer->at.number = row.number;
 
         /* If the chunk ends between a message and its dedup row, the next chunk begins with that row. */
-        if (!needs_scan(changes)) {
+        if (!needs_dedup_scan(changes)) {
             err = add_dedup_row(writer, channel, &row.message, why);
             writer->at.part = writer->is_full ? PART_DEDUP_ROW : PART_MESSAGES;
         }
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return source_fault(source, done, "messages", why);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return source_fault(source, iter_err, "messages", why);
     return err;
 }
 
-/* Whether the receiver needs a dedup row, or a row of STORE_USERS. */
-static bool is_needed(const struct msg_source *source, const struct store_row *row)
+/* Whether the receiver needs a dedup row, or a row of the family STORE_USERS: a proof, a delete job or a user row.
+ * It needs those above the base. */
+static bool receiver_needs(const struct msg_source *source, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)
         return row->dedup.log_index > source->base;
@@ -412,12 +444,13 @@ static bool is_needed(const struct msg_source *source, const struct store_row *r
     if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > source->base;
 
-    bool has_lost_rows = source->last_job_change > source->base || source->state.senders_dropped > source->base;
-    return has_lost_rows || user_row_changed_index(&row->user_channel) > source->base;
+    /* An ended job or a DROP_SENDERS may have removed user rows. The receiver then needs all that are left. */
+    bool may_have_removed_rows = source->last_job_change > source->base || source->state.senders_dropped > source->base;
+    return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 
-/* Adds the rows of `range` after the cursor that the receiver needs. *ret_more: it has stopped early, so that
- * no iterator stays open for long; call it again. */
+/* Adds the rows of `range` after the cursor that the receiver needs. `what` names them in an error. *ret_more: it
+ * has stopped early, so that no iterator stays open for long; call it again. */
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what, bool *ret_more,
                           struct why *why)
 {
@@ -431,18 +464,18 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     while (seen < ROWS_PER_ITERATOR && store_raw_next(raw)) {
         struct store_row row;
         seen++;
-        err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), NULL, &row);
+        err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), /* extra */ NULL, &row);
         if (err != OK)
             break;
 
-        if (is_needed(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw)))
+        if (receiver_needs(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw)))
             break;
         cursor_set_key(&writer->at, store_raw_key(raw));
     }
 
     *ret_more = seen == ROWS_PER_ITERATOR;
-    enum err done = store_raw_done(raw);
-    err = err == OK ? done : err;
+    enum err iter_err = store_raw_done(raw);
+    err = err == OK ? iter_err : err;
     return err == OK ? OK : source_fault(source, err, what, why);
 }
 
@@ -451,15 +484,16 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
 {
     const struct msg_source *source = writer->source;
     const struct slot_state *state = &source->state;
-    if (!needs_scan(&source->changes))
+    if (!needs_dedup_scan(&source->changes))
         return OK;
 
     for (uint32_t i = 0; i < state->generations_count; i++) {
         uint64_t id = state->generations[i].id;
-        /* The log index of a dedup row is between the id of its generation and the id of the next generation. */
-        bool is_below = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
+        /* The log index of a dedup row is between the id of its generation and the id of the next generation. So if
+         * the next one began by base + 1, no row of this one is above the base. */
+        bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
         bool is_sent = id < writer->at.generation;
-        if (is_below || is_sent || state->generations[i].rows == 0)
+        if (is_before_base || is_sent || state->generations[i].rows == 0)
             continue;
 
         /* The cursor's key belongs to its generation, so a new generation starts without one. */
@@ -482,6 +516,7 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
     return OK;
 }
 
+/* Moves the cursor to the beginning of a part of the current channel. */
 static void enter_part(struct install_cursor *at, enum install_part part)
 {
     at->part = (uint8_t)part;
@@ -507,12 +542,13 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         return add_pending_dedup_row(writer, rows.channel, why);
     case PART_MESSAGES:
         if (row->edited_count > 0 && row->log_index > writer->source->base)
-            err = add_edited(writer, rows.channel, why);
+            err = add_edited_messages(writer, rows.channel, why);
         if (err == OK && !writer->is_full)
             err = add_messages(writer, rows.channel, why);
         next = PART_ROW;
         break;
     case PART_ROW:
+        /* If the row does not fit, is_full keeps the cursor in this part. */
         (void)source_add_row(
             writer, &(struct store_row){
                         .family = STORE_CHANNELS, .slot = rows.slot, .channel = rows.channel, .channel_row = *row});
@@ -542,25 +578,25 @@ static enum err add_channel(struct chunk_writer *writer, const struct row_channe
 
 /* ---- from channel to channel ------------------------------------------------------------------------ */
 /* Sets *ret to whether the channel row or the channel's last message was written after the base. */
-static enum err is_changed(struct msg_source *source, struct channel channel, const struct row_channel *row, bool *ret,
-                           struct why *why)
+static enum err check_changed(struct msg_source *source, struct channel channel, const struct row_channel *row,
+                              bool *ret, struct why *why)
 {
     uint64_t seq;
     if (row->log_index > source->base) {
         *ret = true;
         return OK;
     }
-    return probe(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
+    return probe_message(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
-/* Adds the changed channels after `after`. *ret_more: it has stopped early, so that no iterator stays open for long;
- * call it again. */
+/* Adds the changed channels that follow the channel in *after, and moves *after along. *ret_more: it has stopped
+ * early, so that no iterator stays open for long; call it again. */
 static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *after, bool *ret_more,
                                   struct why *why)
 {
     struct msg_source *source = writer->source;
-    struct store_iter *iter =
-        store_iter_channels(source->store, source->snapshot, source->slot, -1, BYTES_NONE, cursor_channel(after));
+    struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
+                                                  BYTES_NONE, cursor_channel(after));
 
     enum err err = OK;
     uint32_t seen = 0;
@@ -571,7 +607,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
         seen++;
         cursor_set_channel(after, channel);
 
-        err = is_changed(source, channel, row, &changed, why);
+        err = check_changed(source, channel, row, &changed, why);
         if (err == OK && changed) {
             cursor_set_channel(&writer->at, channel);
             enter_part(&writer->at, PART_DELETED_RANGES);
@@ -580,9 +616,9 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
     }
 
     *ret_more = seen == CHANNELS_PER_ITERATOR;
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return source_fault(source, done, "channels", why);
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return source_fault(source, iter_err, "channels", why);
     return err;
 }
 
@@ -613,7 +649,8 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
     if (writer->at.id_len != 0 && writer->at.part != PART_END)
         err = continue_channel(writer, why);
 
-    /* `after` passes every channel, while the cursor moves only to those that have changed. */
+    /* `after` only holds the name of a channel. It passes every channel, while the real cursor moves only to those
+     * that have changed. */
     struct install_cursor after;
     after.id_len = 0;
     cursor_set_channel(&after, cursor_channel(&writer->at));
