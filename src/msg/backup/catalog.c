@@ -5,6 +5,11 @@
  * The number and the hash of a channel's messages follow from its catalog alone. The channel row has the running totals
  * of all messages as they were first stored. Each deleted range has those of its messages, and each edit has the
  * difference that it made (struct row_edit).
+ *
+ * Terms: A source is a backup or a data directory that a restore reads. Its catalog is the rows that come before its
+ * messages: channels, deleted ranges, edits and more. The running totals at a seq are the size and the sum of the
+ * hashes of all messages of the channel up to that seq. scope.index is the last log index that the rows reflect, so
+ * no row may be from a later one.
  */
 #include <stdlib.h>
 
@@ -41,7 +46,9 @@ struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel 
     struct name_key space;
     if (name.id.len == 0)
         return NULL;
-    if (catalog->found == NULL || !channel_is_equal(catalog->found->name, name)) /* a channel's rows are consecutive */
+
+    /* The rows of a channel are consecutive, so the last result is usually the right one. */
+    if (catalog->found == NULL || !channel_is_equal(catalog->found->name, name))
         catalog->found = map_find(catalog->by_name, name_key_of(name, &space));
     return catalog->found;
 }
@@ -69,7 +76,7 @@ bool listed_has_message(const struct listed_channel *channel, uint64_t seq)
     return seq >= 1 && seq <= channel->row.last_seq && !ranges_has(&channel->deleted, seq);
 }
 
-static int compare_with_edit(const void *seq, const void *edit)
+static int compare_seq_with_edit(const void *seq, const void *edit)
 {
     return compare_u64s(seq, &((const struct listed_edit *)edit)->seq);
 }
@@ -79,12 +86,13 @@ uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
     if (channel->edits_count == 0)
         return 0;
     const struct listed_edit *edit =
-        bsearch(&seq, channel->edits, channel->edits_count, sizeof(*edit), compare_with_edit);
+        bsearch(&seq, channel->edits, channel->edits_count, sizeof(*edit), compare_seq_with_edit);
     return edit == NULL ? 0 : edit->log_index;
 }
 
 /* ---- rows: each function adds a row to the catalog, or returns false if it contradicts earlier rows ---- */
 
+/* Adds a channel row to the catalog. Returns false if it is invalid, or cannot belong to this slot of the source. */
 static bool list_channel(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct backup_scope *scope = &catalog->scope;
@@ -99,11 +107,14 @@ static bool list_channel(struct msg_catalog *catalog, const struct store_row *ro
     return true;
 }
 
+/* Adds a deleted range to its channel, and takes its messages out of the count and the hash of the existing ones.
+ * Returns false if the channel is unknown, or if the range overlaps the previous one or exceeds the channel's seqs. */
 static bool list_deleted(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct row_deleted *range = &row->deleted;
 
-    /* The row of a forgotten name belongs to no channel. */
+    /* The last seq of a forgotten (removed) channel is kept as a deleted range under a pseudonym, which has no
+     * channel row. */
     if (channel_is_pseudonym(row->channel))
         return true;
 
@@ -116,6 +127,7 @@ static bool list_deleted(struct msg_catalog *catalog, const struct store_row *ro
     ranges_add(&channel->deleted, range->start, range->end);
     channel->last_deleted = *range;
 
+    /* The hash of the range's messages is the difference of the running totals at its two edges. */
     assert_in_tests(channel->existing.count > range->end - range->start);
     channel->existing.count -= range->end - range->start + 1;
     channel->existing.hash =
@@ -123,6 +135,9 @@ static bool list_deleted(struct msg_catalog *catalog, const struct store_row *ro
     return true;
 }
 
+/* Adds a row of the index of edited messages to its channel, and corrects the hash of the existing messages by the
+ * difference that the edits made. row->number is the seq. Returns false if that message does not exist, or if the
+ * seqs do not ascend. */
 static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
 {
     struct listed_channel *channel = catalog_find(catalog, row->channel);
@@ -139,35 +154,38 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
     return true;
 }
 
+/* Counts a message as supplied by the source, and sets row->listed and row->hash. Returns false unless the catalog
+ * says that the message exists in this version. */
 static bool list_message(struct msg_catalog *catalog, struct backup_row *row)
 {
     assert(catalog->is_complete); /* check_channels has found all deletes and edits */
-    const struct store_row *is = &row->is;
-    row->listed = catalog_find(catalog, is->channel);
-    if (row->listed == NULL || !listed_has_message(row->listed, is->number))
+    const struct store_row *decoded = &row->decoded;
+    row->listed = catalog_find(catalog, decoded->channel);
+    if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
         return false;
-    if (listed_last_edit(row->listed, is->number) != is->message.edit.log_index)
+    if (listed_last_edit(row->listed, decoded->number) != decoded->message.edit.log_index)
         return false;
-    if (message_id_log_index(is->message.message_id) > catalog->scope.index)
+    if (message_id_log_index(decoded->message.message_id) > catalog->scope.index)
         return false;
 
-    row->hash = row_message_hash(is->slot, is->channel, is->number, &is->message);
+    row->hash = row_message_hash(decoded->slot, decoded->channel, decoded->number, &decoded->message);
     message_sum_add(&row->listed->included, row->hash);
     return true;
 }
 
+/* Adds a row of any kind to the catalog. Returns false if it contradicts earlier rows or the scope of the source. */
 static bool list_row(struct msg_catalog *catalog, struct backup_row *row)
 {
     if (row->is_edit)
-        return list_edit(catalog, &row->is);
-    if (row->is.family == STORE_MESSAGES)
+        return list_edit(catalog, &row->decoded);
+    if (row->decoded.family == STORE_MESSAGES)
         return list_message(catalog, row);
-    if (row->is.family == STORE_CHANNELS)
-        return list_channel(catalog, &row->is);
-    if (row->is.family == STORE_DELETED)
-        return list_deleted(catalog, &row->is);
-    if (row->is.family == STORE_DELETE_LOG)
-        return row->is.number <= catalog->scope.index;
+    if (row->decoded.family == STORE_CHANNELS)
+        return list_channel(catalog, &row->decoded);
+    if (row->decoded.family == STORE_DELETED)
+        return list_deleted(catalog, &row->decoded);
+    if (row->decoded.family == STORE_DELETE_LOG)
+        return row->decoded.number <= catalog->scope.index; /* the number of a delete record is its log index */
     return true;
 }
 
@@ -186,9 +204,9 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
 
 /* Returns whether a row may follow the previous one, and remembers its key. The families ascend, except that the
  * messages come last. The keys of a family ascend, so no key comes twice. */
-static bool follows(struct msg_catalog *catalog, const struct chunk_row *raw)
+static bool advance_in_order(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
-    uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family;
+    uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family; /* above all families */
     bool ret = rank > catalog->rank;
     if (rank == catalog->rank)
         ret = bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0;
@@ -208,11 +226,11 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
         enum err err = backup_row_decode(&row, slot, &catalog->ranges, why);
         if (err != OK)
             return err;
-        if (!follows(catalog, &row.raw))
+        if (!advance_in_order(catalog, &row.raw))
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
 
         /* The first message ends the catalog, which must then be complete. */
-        bool is_message = row.is.family == STORE_MESSAGES && !row.is_edit;
+        bool is_message = row.decoded.family == STORE_MESSAGES && !row.is_edit;
         if (is_message && !catalog->is_complete) {
             err = check_channels(catalog, why);
             if (err != OK)
@@ -233,14 +251,14 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
 
 enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why)
 {
-    return catalog_visit(catalog, rows, NULL, NULL, why);
+    return catalog_visit(catalog, rows, /* visit */ NULL, /* arg */ NULL, why);
 }
 
 enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why)
 {
-    const struct backup_counts *own = &catalog->counts;
+    const struct backup_counts *counted = &catalog->counts;
     uint32_t slot = catalog->scope.slot;
-    if (own->messages != counts.messages || own->channels != counts.channels || own->hash != counts.hash)
+    if (counted->messages != counts.messages || counted->channels != counts.channels || counted->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
 
     /* A source without messages has not had its catalog checked yet. */

@@ -5,14 +5,21 @@
  * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt:
  * every seq without a message becomes part of a deleted range, and the running totals count only the messages that are
  * there. The seq of a lost message is skipped, so that it does not count as deleted.
+ *
+ * Terms: A merge builds a slot from sources (backups or data directories), and the deciding source says which
+ * messages exist. A message is lost if it exists but no source has it. It is revoked if another source knows it as
+ * deleted or edited. A skipped seq counts as never used, although it lies in a deleted range. The running totals at
+ * a seq are the size and the hash of the channel's messages up to there. The digest is the sum of the hashes of the
+ * slot's rows.
  */
 #include <stdlib.h>
 
 #include "msg/backup/merging.h"
 
-/* Writes the deleted range from the seq after `after` to `end`, unless it is empty. The range counts as having had
- * no messages, so the running totals are the same at both of its edges. */
-static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after, uint64_t end)
+/* Marks the seqs from after + 1 to `end` as deleted, unless there are none: writes their deleted range, and updates
+ * the digest and channel->row. The range counts as having had no messages, so the running totals are the same at
+ * both of its edges. */
+static void put_deleted_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after, uint64_t end)
 {
     uint32_t slot = merge->options.slot;
     struct row_deleted *last = &channel->last_deleted;
@@ -20,7 +27,8 @@ static void put_gap(struct msg_merge *merge, struct listed_channel *channel, uin
         return;
     assert_in_tests(last->end <= after); /* deleted ranges do not overlap */
 
-    /* Deleted ranges must not touch, so extend the previous one if it ends here. */
+    /* Deleted ranges must not touch, so extend the previous one if it ends here. Its old hash then leaves the
+     * digest. */
     if (after > 0 && last->end == after)
         merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last));
     else
@@ -40,19 +48,21 @@ static enum err remove_deleted_ranges(struct msg_merge *merge, const struct stor
                                       struct channel name, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    struct store_iter *iter = store_iter_deleted(merge->options.store, snapshot, slot, name, 1, MSG_SEQ_MAX, false);
+    struct store_iter *iter =
+        store_iter_deleted(merge->options.store, snapshot, slot, name, 1, MSG_SEQ_MAX, /* descending */ false);
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         const struct row_deleted *old = store_iter_deleted_row(iter);
         merge_sub_hash(merge, row_deleted_hash(slot, name, old));
-        store_remove_deleted(merge->batch, slot, name, &old->start, 1);
+        store_remove_deleted(merge->batch, slot, name, &old->start, /* count */ 1);
         err = merge_write_if_full(merge, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, done, why) : err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, iter_err, why) : err;
 }
 
+/* Removes a revoked message, which the merge had already written, from the new store and from the digest. */
 static void remove_message(struct msg_merge *merge, struct channel name, uint64_t seq, const struct row_message *row)
 {
     uint32_t slot = merge->options.slot;
@@ -65,9 +75,11 @@ static void remove_message(struct msg_merge *merge, struct channel name, uint64_
     merge->result.messages--;
 }
 
-/* Writes a message again with the new running totals. They count the message in its current version, so its edits
- * have no excess (struct row_edit). */
-static void count_message(struct msg_merge *merge, struct listed_channel *channel, uint64_t seq, struct row_message row)
+/* Adds a message to the running totals of a channel that is being rebuilt, and writes it again with them. The new
+ * totals count the message in its current version. So edit.excess, the difference from the version that they count,
+ * becomes zero. */
+static void rewrite_message(struct msg_merge *merge, struct listed_channel *channel, uint64_t seq,
+                            struct row_message row)
 {
     uint32_t slot = merge->options.slot;
     struct totals *totals = &channel->row.totals_at_last;
@@ -84,8 +96,8 @@ static void count_message(struct msg_merge *merge, struct listed_channel *channe
 
 /* Writes the deleted ranges and the running totals of a channel anew, from the messages that it really has. Removes
  * the revoked messages. */
-static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *snapshot, struct listed_channel *channel,
-                        struct why *why)
+static enum err rebuild_channel(struct msg_merge *merge, const struct store_snapshot *snapshot,
+                                struct listed_channel *channel, struct why *why)
 {
     struct row_channel *row = &channel->row;
     uint64_t last_seq = 0;
@@ -94,13 +106,14 @@ static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *sn
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};
-    row->forgotten = (struct forget_progress){0}; /* as after a delete */
+    row->forgotten = (struct forget_progress){0}; /* a removal of the channel must begin again, as after a delete */
     channel->last_deleted = (struct row_deleted){0};
 
     enum err err = remove_deleted_ranges(merge, snapshot, channel->name, why);
 
-    struct store_iter *iter =
-        store_iter_messages(merge->options.store, snapshot, merge->options.slot, channel->name, 1, MSG_SEQ_MAX, false);
+    /* Add the messages in the order of their seqs. The seqs between them become deleted ranges. */
+    struct store_iter *iter = store_iter_messages(merge->options.store, snapshot, merge->options.slot, channel->name, 1,
+                                                  MSG_SEQ_MAX, /* descending */ false);
     while (err == OK && store_iter_next(iter)) {
         uint64_t seq = store_iter_seq(iter);
         if (ranges_has(&channel->merged->revoked, seq)) {
@@ -108,24 +121,25 @@ static enum err rebuild(struct msg_merge *merge, const struct store_snapshot *sn
         } else {
             assert_in_tests(seq <= row->last_seq);
             assert_in_tests(!ranges_has(&channel->merged->missing, seq)); /* it would be reported as lost */
-            put_gap(merge, channel, last_seq, seq - 1);
-            count_message(merge, channel, seq, *store_iter_message(iter));
+            put_deleted_gap(merge, channel, last_seq, seq - 1);
+            rewrite_message(merge, channel, seq, *store_iter_message(iter));
             last_seq = seq;
         }
         err = merge_write_if_full(merge, why);
     }
 
-    put_gap(merge, channel, last_seq, row->last_seq);
+    put_deleted_gap(merge, channel, last_seq, row->last_seq);
 
-    enum err done = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, done, why) : err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, iter_err, why) : err;
 }
 
 /* ---- lost messages --------------------------------------------------------------------------------- */
 
-/* Removes the dedup rows of lost messages, so that they can be sent again. The row of an edited message stays, because
- * a retry has the replaced text. */
-static enum err allow_retries(struct msg_merge *merge, const struct store_snapshot *snapshot, struct why *why)
+/* Removes the dedup rows of lost messages. Such a row marks a send as a repetition, so it would keep the sender from
+ * storing the message again. The row of an edited message stays, because a retry has the replaced text. */
+static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct store_snapshot *snapshot,
+                                          struct why *why)
 {
     uint32_t slot = merge->options.slot;
     struct store_iter *iter = store_iter_dedup(merge->options.store, snapshot, slot);
@@ -144,7 +158,8 @@ static enum err allow_retries(struct msg_merge *merge, const struct store_snapsh
         if (is_edited)
             continue;
 
-        /* The slot's state has the count and the hash of each generation's rows. */
+        /* Dedup rows are grouped by time into generations. The slot's state has the count and the hash of each
+         * generation's rows. */
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
         assert_in_tests(generation != NULL); /* put_row writes no row of another generation */
@@ -157,12 +172,12 @@ static enum err allow_retries(struct msg_merge *merge, const struct store_snapsh
         err = merge_write_if_full(merge, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, done, why) : err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, iter_err, why) : err;
 }
 
-/* Returns the new value of row_channel.skipped: the old ranges, the lost messages, and the margin. The caller frees
- * its data. */
+/* Returns the new value of row_channel.skipped: the seqs that were skipped before, those of the lost messages, and
+ * `margin`, the seqs that the restore skips after the channel's last one. The caller frees the data of the result. */
 static struct bytes encode_skipped(const struct listed_channel *channel, struct range margin)
 {
     const struct ranges *lost = &channel->merged->missing;
@@ -177,8 +192,7 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
     bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
-    assert_in_tests(is_full ||
-                    ranges_size(&skipped) >= ranges_size(lost)); /* a lost message does not count as deleted */
+    assert_in_tests(is_full || ranges_size(&skipped) >= ranges_size(lost)); /* no lost seq counts as deleted */
 
     if (margin.start <= margin.end)
         ranges_add(&skipped, margin.start, margin.end);
@@ -202,7 +216,7 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
     assert(known_seq == 0 || last_seq - known_seq >= merge->options.seq_margin);
 
-    put_gap(merge, channel, known_seq, last_seq);
+    put_deleted_gap(merge, channel, known_seq, last_seq);
     struct row_channel row = channel->row;
     row.last_seq = last_seq;
     row.skipped = encode_skipped(channel, (struct range){known_seq + 1, last_seq});
@@ -239,12 +253,14 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
 
+    /* Rebuild the channel, unless it has exactly the messages that the deciding source lists. has_returned: an undo
+     * has brought deleted messages back. */
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
     if (is_unchanged) { /* its row and its deleted ranges must describe the messages that were written */
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
         return put_channel(merge, channel, why);
     }
-    enum err err = rebuild(merge, snapshot, channel, why);
+    enum err err = rebuild_channel(merge, snapshot, channel, why);
     return err == OK ? put_channel(merge, channel, why) : err;
 }
 
@@ -255,13 +271,14 @@ enum err channels_finish(struct msg_merge *merge, struct why *why)
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     bool has_lost = false;
     enum err err = OK;
-    for (struct listed_channel *at = merge->decider->channels; err == OK && at != NULL; at = at->next) {
-        err = finish_channel(merge, snapshot, at, why);
-        has_lost |= at->merged->missing.count > 0;
+    for (struct listed_channel *channel = merge->decider->channels; err == OK && channel != NULL;
+         channel = channel->next) {
+        err = finish_channel(merge, snapshot, channel, why);
+        has_lost |= channel->merged->missing.count > 0;
     }
 
     if (err == OK && has_lost)
-        err = allow_retries(merge, snapshot, why);
+        err = remove_dedup_rows_of_lost(merge, snapshot, why);
     store_snapshot_free(merge->options.store, snapshot);
     return err;
 }

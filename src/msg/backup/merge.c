@@ -8,7 +8,14 @@
  *
  * Rows are copied as they are, with their running totals, so the order of the sources does not matter for them.
  * channels.c then checks each channel. Memory grows with the channels, deleted ranges and edits of the slot, but not
- * with the messages. */
+ * with the messages.
+ *
+ * Terms: A source is a backup or a data directory. Its catalog is the rows before its messages, which say what
+ * exists. A differential backup leaves out old rows: those that last changed at or before its log index `since`. The
+ * digest is the sum of the hashes of the slot's rows. The floor is the log index up to which old delete records and
+ * ended jobs expire. A dedup row lets a node recognize the retry of a send. A job deletes messages in many
+ * channels, and may block a user from sending. To forget a channel is to remove it and its name from all rows. An
+ * undo is a restore that takes back deletes. */
 #include <stdlib.h>
 
 #include "msg/backup/merging.h"
@@ -19,8 +26,9 @@ enum { BATCH_BYTES = 1 << 20 };
 
 enum err merge_write(struct msg_merge *merge, struct why *why)
 {
+    /* The bytes of a removed row stay in the store's files until a purge rewrites them. */
     merge->result.needs_purge |= store_batch_has_removals(merge->batch);
-    return store_write(merge->options.store, merge->batch, false, why);
+    return store_write(merge->options.store, merge->batch, /* sync */ false, why);
 }
 
 enum err merge_write_if_full(struct msg_merge *merge, struct why *why)
@@ -60,32 +68,33 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 
 /* ---- writing rows ---------------------------------------------------------------------------------- */
 
-/* Writes a message, and its rows in the ttl index and in the index of edited messages. */
+/* Writes a message, and its rows in the ttl index and in the index of edited messages. Adds it to the digest. */
 static void put_message(struct msg_merge *merge, const struct backup_row *row)
 {
-    const struct store_row *is = &row->is;
+    const struct store_row *decoded = &row->decoded;
     store_batch_put_raw(merge->batch, STORE_MESSAGES, row->raw.key, row->raw.value);
-    store_put_ttl(merge->batch, is->slot, is->channel, is->number, &is->message);
-    if (is->message.edit.log_index != 0)
-        store_put_edit(merge->batch, is->slot, is->channel, is->number, &is->message.edit);
+    store_put_ttl(merge->batch, decoded->slot, decoded->channel, decoded->number, &decoded->message);
+    if (decoded->message.edit.log_index != 0)
+        store_put_edit(merge->batch, decoded->slot, decoded->channel, decoded->number, &decoded->message.edit);
 
     merge_add_hash(merge, row->hash);
     merge->result.messages++;
 }
 
-/* Writes a row other than a message or a channel. A dedup row is dropped if its generation has expired. */
+/* Writes a row other than a message or a channel, and adds it to the digest and to the slot's counts. A dedup row is
+ * dropped if its generation (the dedup rows of one period of time) has expired. */
 static void put_row(struct msg_merge *merge, const struct backup_row *row)
 {
-    const struct store_row *is = &row->is;
-    struct hash128 hash = row_hash(is);
-    assert(is->family != STORE_MESSAGES);
-    assert(is->family != STORE_CHANNELS);
+    const struct store_row *decoded = &row->decoded;
+    struct hash128 hash = row_hash(decoded);
+    assert(decoded->family != STORE_MESSAGES);
+    assert(decoded->family != STORE_CHANNELS);
     /* An older source must not bring back the name of a forgotten channel. */
-    assert(merge->source == merge->decider || is->channel.id.len == 0 ||
-           catalog_find(merge->decider, is->channel) != NULL);
+    assert(merge->source == merge->decider || decoded->channel.id.len == 0 ||
+           catalog_find(merge->decider, decoded->channel) != NULL);
 
-    if (is->family == STORE_DEDUP) {
-        struct generation *generation = merge_find_generation(merge, is->number);
+    if (decoded->family == STORE_DEDUP) {
+        struct generation *generation = merge_find_generation(merge, decoded->number);
         if (generation == NULL)
             return;
         generation->rows++;
@@ -93,25 +102,27 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
     }
 
     merge_add_hash(merge, hash);
-    if (is->family == STORE_DELETE_LOG) {
-        store_put_delete_record(merge->batch, is->slot, &is->record); /* also writes its index rows */
+    if (decoded->family == STORE_DELETE_LOG) {
+        store_put_delete_record(merge->batch, decoded->slot, &decoded->record); /* also writes its index rows */
         merge->state.delete_records++;
-        merge->state.floor.kept_count += is->number <= merge->state.floor.index;
-    } else if (is->family == STORE_USERS && is->kind == STORE_USERS_JOB) {
-        store_put_delete_job(merge->batch, is->slot, NULL, &is->delete_job); /* likewise */
+        /* Records of deletes that a client has requested can outlive the floor. kept_count counts them. */
+        merge->state.floor.kept_count += decoded->number <= merge->state.floor.index;
+    } else if (decoded->family == STORE_USERS && decoded->kind == STORE_USERS_JOB) {
+        store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL,
+                             &decoded->delete_job); /* and its index rows */
     } else {
-        store_batch_put_raw(merge->batch, is->family, row->raw.key, row->raw.value);
+        store_batch_put_raw(merge->batch, decoded->family, row->raw.key, row->raw.value);
     }
 }
 
 /* ---- messages -------------------------------------------------------------------------------------- */
 
-/* Writes a message that exists according to the deciding source. */
+/* Writes a message that exists according to the decider, and notes that its channel no longer lacks it. */
 static void supply_message(struct msg_merge *merge, struct listed_channel *channel, const struct backup_row *row)
 {
-    uint64_t seq = row->is.number;
-    assert(listed_has_message(channel, seq));                                 /* it is not deleted */
-    assert(row->is.message.edit.log_index == listed_last_edit(channel, seq)); /* its text is not replaced */
+    uint64_t seq = row->decoded.number;
+    assert(listed_has_message(channel, seq));                                      /* it is not deleted */
+    assert(row->decoded.message.edit.log_index == listed_last_edit(channel, seq)); /* its text is not replaced */
     assert_in_tests(!ranges_has(&channel->merged->found, seq));
     assert_in_tests(channel->merged->written.count < channel->existing.count);
 
@@ -123,15 +134,16 @@ static void supply_message(struct msg_merge *merge, struct listed_channel *chann
 /* Writes a message of the current source if the slot still lacks it in this version, or if an undo brings it back. */
 static enum err take_message(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
-    uint64_t seq = row->is.number;
-    struct listed_channel *channel = catalog_find(merge->decider, row->is.channel);
+    uint64_t seq = row->decoded.number;
+    struct listed_channel *channel = catalog_find(merge->decider, row->decoded.channel);
     struct merged_channel *merged = channel == NULL ? NULL : merged_of(merge, channel);
     bool is_missing = merged != NULL && ranges_has(&merged->missing, seq);
-    if (is_missing && listed_last_edit(channel, seq) == row->is.message.edit.log_index) {
+    if (is_missing && listed_last_edit(channel, seq) == row->decoded.message.edit.log_index) {
         supply_message(merge, channel, row);
         return OK;
     }
 
+    /* The slot does not need the message. But it may be a deleted one that the undo brings back. */
     if (merge->undo == NULL || merge->source == merge->decider)
         return OK;
     enum err err = undo_admit(merge, row, &channel, why);
@@ -142,29 +154,32 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     return err;
 }
 
-/* Adds to `revoked` the messages of a channel that the current source knows as deleted or edited, although the decider
- * has them. channels.c removes them later. There are none unless the decider only seemed to be the newest source: an
- * old copy of a data directory that has run alone has a higher term, and a slot that a backup repeats is newer than at
- * its first attempt. */
+/* Adds to merged->revoked the messages of a channel that the current source knows as deleted or edited, although the
+ * decider has them. channels.c removes them later. There are none unless the decider only seemed to be the newest
+ * source. That happens in two cases: an old copy of a data directory that has run alone has a higher Raft term; and
+ * a backup whose download was interrupted has the slot a second time, in a newer state. */
 static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
     assert(merge->source != merge->decider);
     struct merged_channel *merged = merged_of(merge, channel);
-    const struct listed_channel *other = catalog_find(merge->source, channel->name);
+    const struct listed_channel *in_source = catalog_find(merge->source, channel->name);
 
+    /* The messages that the source knows as deleted. A channel's number contains the log index that created it. If
+     * the source has reached that index and lacks the channel, then the channel was forgotten with all its messages. */
     struct ranges gone = {0};
-    if (other != NULL)
-        ranges_add_all(&gone, other->deleted.items, other->deleted.count);
-    else if (message_id_log_index(channel->row.number) <= merge->source->scope.index) /* it was forgotten */
+    if (in_source != NULL)
+        ranges_add_all(&gone, in_source->deleted.items, in_source->deleted.count);
+    else if (message_id_log_index(channel->row.number) <= merge->source->scope.index)
         ranges_add(&gone, 1, channel->row.last_seq);
     ranges_subtract(&gone, &channel->deleted);
     for (size_t i = 0; i < gone.count && gone.items[i].start <= channel->row.last_seq; i++)
         ranges_add(&merged->revoked, gone.items[i].start, gone.items[i].end);
     ranges_done(&gone);
 
-    for (uint32_t i = 0; other != NULL && i < other->edits_count; i++) {
-        uint64_t seq = other->edits[i].seq;
-        if (listed_has_message(channel, seq) && other->edits[i].log_index > listed_last_edit(channel, seq)) {
+    /* The messages of which the source knows a later edit than the decider. */
+    for (uint32_t i = 0; in_source != NULL && i < in_source->edits_count; i++) {
+        uint64_t seq = in_source->edits[i].seq;
+        if (listed_has_message(channel, seq) && in_source->edits[i].log_index > listed_last_edit(channel, seq)) {
             ranges_add(&merged->revoked, seq, seq);
             ranges_add(&merged->replaced, seq, seq);
         }
@@ -173,13 +188,14 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
 
 /* ---- the catalog of the deciding source -------------------------------------------------------------- */
 
-/* Copies a slot value (enum store_slot_key) to the new slot. The values about the old cluster's nodes are dropped.
- * msg_merge_end writes STATE, SEQ_BASE and FLOOR. */
-static enum err take_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+/* Copies one of the decider's slot values (small rows about the whole slot) to the new slot, and keeps in
+ * merge->state what the merge needs of it. The values about the old cluster's nodes are dropped. msg_merge_end
+ * writes STATE, SEQ_BASE and FLOOR anew. */
+static enum err take_slot_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    uint64_t key = row->is.number;
-    struct bytes value = row->is.small;
+    uint64_t key = row->decoded.number;
+    struct bytes value = row->decoded.small;
     struct reader reader = reader_of(value);
 
     switch (key) {
@@ -210,15 +226,16 @@ static enum err take_value(struct msg_merge *merge, const struct backup_row *row
     }
 }
 
-/* Copies a row of the decider's catalog. Channel rows are written at the end, by channels.c. */
-static enum err take_decided(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+/* Copies a row of the decider's catalog, except the proofs of what the old cluster's nodes have applied and purged.
+ * Channel rows are written at the end, by channels.c. */
+static enum err take_decider_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
-    if (row->is.family == STORE_SLOTS)
-        return take_value(merge, row, why);
+    if (row->decoded.family == STORE_SLOTS)
+        return take_slot_value(merge, row, why);
 
-    bool is_about_nodes = row->is.family == STORE_USERS && row->is.kind == STORE_USERS_PROOF;
-    if (row->is.family != STORE_CHANNELS && !is_about_nodes)
+    bool is_about_nodes = row->decoded.family == STORE_USERS && row->decoded.kind == STORE_USERS_PROOF;
+    if (row->decoded.family != STORE_CHANNELS && !is_about_nodes)
         put_row(merge, row);
     return OK;
 }
@@ -228,47 +245,53 @@ static enum err take_decided(struct msg_merge *merge, const struct backup_row *r
 /* Copies a dedup row of an older source, if the decider has left it out: it is old, and its message is unchanged. */
 static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
-    const struct store_row *is = &row->is;
-    const struct listed_channel *channel = catalog_find(merge->decider, is->channel);
+    const struct store_row *decoded = &row->decoded;
+    const struct listed_channel *channel = catalog_find(merge->decider, decoded->channel);
     struct row_dedup stored;
-    bool is_unchanged =
-        channel != NULL && listed_has_message(channel, is->dedup.seq) && listed_last_edit(channel, is->dedup.seq) == 0;
-    if (is->dedup.log_index > merge->complete_after || !is_unchanged)
+    bool is_unchanged = channel != NULL && listed_has_message(channel, decoded->dedup.seq) &&
+                        listed_last_edit(channel, decoded->dedup.seq) == 0;
+    if (decoded->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
 
-    /* Several sources can have the row, and the digest must count it only once. */
+    /* Several sources can have the row, and the digest must count it only once. The lookup is needed only if an
+     * earlier source has supplied such rows. */
     enum err err = ERR_NOT_FOUND;
-    if (merge->may_repeat_rows)
-        err = store_get_dedup(merge->options.store, NULL, is->slot, is->number, is->channel, is->dedup_id, &stored);
+    if (merge->may_repeat_dedup_rows)
+        err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
+                              decoded->channel, decoded->dedup_id, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
     put_row(merge, row);
-    merge->has_supplied_rows = true;
+    merge->has_supplied_dedup_rows = true;
     return OK;
 }
 
-/* Whether the decider has the channel that the current source has under this name, and not a later one. */
+/* Whether this name means the same channel in the decider and in the current source. It does not if the channel was
+ * forgotten in between, even if a new channel has taken the name. */
 static bool is_same_channel(struct msg_merge *merge, struct channel name)
 {
-    const struct listed_channel *now = catalog_find(merge->decider, name), *then = catalog_find(merge->source, name);
-    return now != NULL && then != NULL && now->row.number == then->row.number;
+    const struct listed_channel *in_decider = catalog_find(merge->decider, name),
+                                *in_source = catalog_find(merge->source, name);
+    return in_decider != NULL && in_source != NULL && in_decider->row.number == in_source->row.number;
 }
 
 /* Copies a delete record of an older source, if the decider has left it out and the floor has not passed it. */
 static enum err take_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
-    const struct store_row *is = &row->is;
-    if (is->number > merge->complete_after || floor_removes(merge->state.floor, &is->record))
+    const struct store_row *decoded = &row->decoded;
+    if (decoded->number > merge->complete_after || floor_removes(merge->state.floor, &decoded->record))
         return OK;
 
+    /* Copy the record only if no newer source has supplied it. */
     struct row_delete_record stored;
-    enum err err = store_get_delete_record(merge->options.store, NULL, is->slot, is->number, &merge->value, &stored);
+    enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
+                                           &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
     /* If the channel was forgotten after this source, a newer source has the record without the name. */
-    if (is->channel.id.len == 0 || is_same_channel(merge, is->channel))
+    if (decoded->channel.id.len == 0 || is_same_channel(merge, decoded->channel))
         put_row(merge, row);
     return OK;
 }
@@ -276,20 +299,25 @@ static enum err take_record(struct msg_merge *merge, const struct backup_row *ro
 /* Copies a job of an older source, if the decider has left it out and it has not expired. */
 static enum err take_job(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
-    const struct row_delete_job *job = &row->is.delete_job;
+    const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
+
+    /* Nothing is to be copied if the decider has all jobs, or if this job is of a kind that the newer sources
+     * include. */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     if (!job->blocks && job->changed_index <= floor.requested) /* it has expired since */
         return OK;
 
+    /* Copy the job only if no newer source has supplied it. */
     struct row_delete_job stored;
-    enum err err =
-        store_get_delete_job(merge->options.store, NULL, row->is.slot, job->log_index, &merge->value, &stored);
+    enum err err = store_get_delete_job(merge->options.store, /* snapshot */ NULL, row->decoded.slot, job->log_index,
+                                        &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
-    /* The block may have been lifted after this source, and so long ago that the job has expired. */
+    /* The block may have been lifted after this source, and so long ago that the job has expired. Report that the
+     * slot may lack something, rather than block the user again. */
     if (job->blocks && merge->source->scope.index < floor.requested)
         merge->result.lacks_old_records = true;
     else
@@ -299,7 +327,7 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
 
 /* ---- sources --------------------------------------------------------------------------------------- */
 
-/* Handles one row of the current source. A row_visitor. */
+/* Writes what the new slot needs of one row of the current source. catalog_visit calls it for each valid row. */
 static enum err take_row(void *arg, const struct backup_row *row, struct why *why)
 {
     struct msg_merge *merge = arg;
@@ -307,15 +335,15 @@ static enum err take_row(void *arg, const struct backup_row *row, struct why *wh
     if (row->is_edit)
         return OK; /* put_message writes the index of edited messages */
 
-    if (row->is.family == STORE_MESSAGES)
+    if (row->decoded.family == STORE_MESSAGES)
         err = take_message(merge, row, why);
     else if (merge->source == merge->decider)
-        err = take_decided(merge, row, why);
-    else if (row->is.family == STORE_DEDUP)
+        err = take_decider_row(merge, row, why);
+    else if (row->decoded.family == STORE_DEDUP)
         err = take_dedup_row(merge, row, why);
-    else if (row->is.family == STORE_DELETE_LOG)
+    else if (row->decoded.family == STORE_DELETE_LOG)
         err = take_record(merge, row, why);
-    else if (row->is.family == STORE_USERS && row->is.kind == STORE_USERS_JOB)
+    else if (row->decoded.family == STORE_USERS && row->decoded.kind == STORE_USERS_JOB)
         err = take_job(merge, row, why);
     return err == OK ? merge_write_if_full(merge, why) : err;
 }
@@ -342,19 +370,20 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
     return merge->source->is_complete;
 }
 
-/* Ends a source other than the decider. is_whole: it has given all its rows. has_catalog: it has given at least all
- * rows but the messages. */
-static void end_supplier(struct msg_merge *merge, bool is_whole, bool has_catalog)
+/* Ends a source other than the decider: notes what it knows as deleted, and which old rows it has supplied, and
+ * frees its catalog. is_whole: it has given all its rows. has_catalog: it has given at least all rows but the
+ * messages. */
+static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
     const struct backup_scope *scope = &merge->source->scope;
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
 
-    merge->may_repeat_rows = merge->has_supplied_rows;
+    merge->may_repeat_dedup_rows = merge->has_supplied_dedup_rows;
 
-    /* The source has the old rows from its own `since` on. They help only if no gap lies between it and the newer
-     * sources. */
+    /* The source has the old rows from its own `since` on. The slot is complete from there on only if the source
+     * reaches up to where the newer sources begin (complete_after). */
     if (has_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
     msg_catalog_free(merge->source);
@@ -368,6 +397,7 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
     bool is_whole = counts != NULL && err == OK;
     bool broke_off_in_messages = counts == NULL && merge->source->is_complete;
 
+    /* What this source has supplied is no longer missing. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
         struct merged_channel *merged = merged_of(merge, channel);
         ranges_subtract(&merged->missing, &merged->found);
@@ -375,17 +405,19 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
     }
 
     if (merge->source != merge->decider)
-        end_supplier(merge, is_whole, is_whole || broke_off_in_messages);
+        end_older_source(merge, is_whole, is_whole || broke_off_in_messages);
     merge->source = NULL;
 
-    enum err ended = merge_write(merge, why);
-    if (ended == OK && merge->undo != NULL)
-        ended = undo_end_source(merge, scope, is_whole, why);
-    return ended != OK ? ended : err;
+    /* The rows are written even if the source has failed its check. An error in writing them takes precedence. */
+    enum err end_err = merge_write(merge, why);
+    if (end_err == OK && merge->undo != NULL)
+        end_err = undo_end_source(merge, scope, is_whole, why);
+    return end_err != OK ? end_err : err;
 }
 
 bool msg_merge_needs_source(const struct msg_merge *merge)
 {
+    /* complete_after > 0: old rows that a differential backup has left out are still missing. */
     if (merge->decider == NULL || merge->complete_after > 0)
         return true;
 
@@ -412,8 +444,9 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
     return merge;
 }
 
-/* Writes a slot value that belongs to the digest, and empties `value`. */
-static void put_value(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
+/* Writes a slot value (a small row about the whole slot), adds it to the digest, and empties `value` for the next
+ * one. */
+static void put_slot_value(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
 {
     store_put_slot_value(merge->batch, merge->options.slot, key, buf_bytes(value));
     merge_add_hash(merge, msg_slot_value_hash(merge->options.slot, key, buf_bytes(value)));
@@ -426,6 +459,8 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     assert(merge->decider == NULL || applied.index > merge->decider->scope.index); /* message ids are not used again */
     uint32_t slot = merge->options.slot;
 
+    /* The old cluster may have used more seqs than the sources know. So raise the seq base, after which new channels
+     * begin, by the margin. */
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
 
@@ -438,12 +473,13 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     if (err != OK)
         return err;
 
+    /* Write the slot's own values. An empty floor is not stored. */
     struct buf value = BUF_INIT;
     buf_put_le64(&value, merge->state.seq_base);
-    put_value(merge, STORE_SLOT_SEQ_BASE, &value);
+    put_slot_value(merge, STORE_SLOT_SEQ_BASE, &value);
     floor_encode(merge->state.floor, &value);
     if (value.len > 0)
-        put_value(merge, STORE_SLOT_FLOOR, &value);
+        put_slot_value(merge, STORE_SLOT_FLOOR, &value);
     buf_done(&value);
 
     store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
@@ -454,6 +490,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     return err;
 }
 
+/* Frees the sets of seqs in the merged_channel of each channel. The structs themselves are in the merge's arena. */
 static void free_merged(struct msg_catalog *decider)
 {
     for (struct listed_channel *channel = decider->channels; channel != NULL; channel = channel->next) {

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg/backup: the state of a merge, which merge.c, channels.c and the undo share. A merge
  * builds a slot from several "sources": backups or data directories. The first source, the "decider", says what
- * exists. Thread: as msg/backup.h. */
+ * exists. Thread: as msg/backup.h.
+ *
+ * An "undo" is a restore that takes back deletes. The digest is the sum of the hashes of the slot's rows. */
 #ifndef MSG_BACKUP_MERGING_H
 #define MSG_BACKUP_MERGING_H
 
@@ -29,8 +31,8 @@ struct msg_merge {
     /* A differential backup leaves out old dedup rows, delete records and jobs. Those that last changed above this
      * log index are all written; 0: nothing is missing. */
     uint64_t complete_after;
-    /* Whether any source has supplied dedup rows, and whether one before the current source has. */
-    bool has_supplied_rows, may_repeat_rows;
+    /* Whether any source after the decider has supplied dedup rows, and whether one before the current source has. */
+    bool has_supplied_dedup_rows, may_repeat_dedup_rows;
     struct slot_state state;
     struct hash128 digest;
     struct msg_merge_result result;
@@ -48,12 +50,13 @@ static inline void merge_sub_hash(struct msg_merge *merge, struct hash128 hash)
 }
 
 /* ---- merge.c --------------------------------------------------------------------------------------- */
-/* Writes the open batch, so that reads see its rows. */
+/* Writes the rows that merge->batch has collected to the new store, so that reads see them. It does not sync. */
 MUST_USE enum err merge_write(struct msg_merge *merge, struct why *why);
 MUST_USE enum err merge_write_if_full(struct msg_merge *merge, struct why *why);
-/* Sets err and why for a failed read of the new store, unless err is OK. */
+/* Turns the error of a read of the new store into ERR_DISK_FAILED, and sets why. Returns OK if err is OK. */
 enum err merge_fault(const struct msg_merge *merge, enum err err, struct why *why);
-struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id); /* NULL: it has expired */
+/* Finds a generation: the dedup rows of one period of time, which expire together. NULL: it has expired. */
+struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id);
 /* Returns channel->merged, and creates it at the first call. Call it only when the channel's catalog is complete. */
 struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel *channel);
 
@@ -62,15 +65,17 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 MUST_USE enum err channels_finish(struct msg_merge *merge, struct why *why);
 
 /* ---- undo.c ---------------------------------------------------------------------------------------- */
+/* Creates the state of an undo in one slot. `wanted` is borrowed. */
 struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot);
 void undo_free(struct undo *undo); /* NULL is allowed */
 /* Sets *ret to the channel into which a message of the current source returns, or to NULL if it does not. The deciding
  * source has no such message. */
 MUST_USE enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, struct listed_channel **ret,
                              struct why *why);
-/* Call it after each source, when its rows are written. is_whole: it has had all its rows.
+/* Call it after each source, when its rows are written. is_whole: the source has given all its rows.
  * Errors: ERR_CONFLICT  as msg_merge_end_source */
 MUST_USE enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, bool is_whole, struct why *why);
+/* Whether an older source could still have messages that the undo brings back. */
 bool undo_needs_source(const struct undo *undo);
 /* Removes the undone records and jobs, writes the user rows of the messages that have returned, and reports the result.
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  as msg_merge_end */

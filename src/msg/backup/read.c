@@ -1,14 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the rows of a slot for a backup, in sections. It shares the RocksDB snapshot and the chunks with the sending
- * side of an install (struct msg_source).
+/* Reads the rows of a slot for a backup, one kind of rows (a section) after the other. The rows are returned in
+ * pieces, called chunks. The RocksDB snapshot (struct msg_source) and the filling of chunks are shared with the code
+ * that copies a slot to another replica (an install).
  *
- * Sends do not write the row of their channel, so each channel row is first brought up to its last message. All
- * other rows are sent as they are stored. The hashes of the rows of a full backup are checked against the slot's
- * digest.
+ * Sending a message does not write the row of its channel, so each channel row is first brought up to its last
+ * message. All other rows are sent as they are stored. The hashes of the rows of a full backup must add up to the
+ * slot's digest.
  *
- * A differential backup has all channels, deleted ranges, edits and users, so it never depends on an older source to
- * know which messages and names are gone. It leaves out only rows that an older source may supply: see has_record,
- * has_dedup_row and find_jobs. It also leaves out the proofs of purges, for which a restore has no use. */
+ * A differential backup has what has changed after the log index `since`; in a full backup, `since` is 0. It has all
+ * channels, deleted ranges, edits and users, so it never depends on an older backup to know which messages and names
+ * are gone. It leaves out only rows that an older backup may supply: see includes_record, includes_dedup_row and
+ * find_jobs. It also leaves out the proofs of purges, for which a restore has no use.
+ *
+ * Terms: The cursor (writer.at) is the position in the current section, at which the next chunk continues. To forget
+ * a channel is to remove it, and to remove its name from all other rows. A dedup row lets a node recognize the retry
+ * of a send. A job deletes messages in many channels; it is held if a legal hold has stopped it. */
 #include <stdlib.h>
 
 #include "msg/apply/jobs.h"
@@ -52,7 +58,7 @@ struct msg_backup {
     struct buf ranges;          /* owned; memory for a decoded delete record */
     struct hash128 digest;      /* for a full backup: of the stored rows so far */
 
-    /* An iterator at the first message of the next channel (pass_messages). Owned. It is open only during a call,
+    /* An iterator at the first message of the next channel (step_over_messages). Owned. It is open only during a call,
      * and may be NULL. */
     struct store_raw *ahead;
     struct buf last_key, last_value; /* owned; the last message that it has passed */
@@ -65,7 +71,7 @@ struct msg_backup {
     size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
     /* The numbers of the channels whose delete records may have lost their name after `since`. Owned; the values
      * mean nothing. */
-    struct map *renamed;
+    struct map *maybe_forgotten;
     struct ranges jobs; /* owned; the log indexes of the jobs to send. The cursor has the last one sent */
 };
 
@@ -104,18 +110,21 @@ bool backup_leaves_out_jobs(uint64_t since, struct floor floor)
 
 bool backup_has_job(uint64_t since, const struct row_delete_job *job)
 {
-    /* An undo needs the held jobs before it reads the full backup. */
+    /* A job that is not finished everywhere is included even if it has not changed. An undo of deletes needs the
+     * held jobs before it reads the full backup. */
     bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
     return is_open || job->changed_index > since;
 }
 
+/* A callback for store_visit_jobs: adds the log index of a job to the set `jobs`, and asks for the next job. */
 static bool note_job(void *jobs, const struct job_entry *entry)
 {
     ranges_add(jobs, entry->log_index, entry->log_index);
     return true;
 }
 
-/* Finds the jobs of backup_has_job through their indexes, so that the others are not even read. */
+/* Fills backup->jobs with the jobs that a differential backup includes (backup_has_job). It finds them through their
+ * indexes, so that the other jobs are not even read. */
 static enum err find_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -129,30 +138,37 @@ static enum err find_jobs(struct msg_backup *backup, struct why *why)
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
-/* Notes the channels that were forgotten after `since`. */
+static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_number)
+{
+    map_put_u64(backup->maybe_forgotten, channel_number, backup); /* the map is a set: any value but NULL will do */
+}
+
+/* Adds the channels that were forgotten after `since` to backup->maybe_forgotten. */
 static enum err find_forgotten(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
+
+    /* state.forgotten is the log index of the last command that has removed the name of a channel. */
     if (source->state.forgotten <= backup->since)
         return OK;
 
-    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, NULL,
+    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
                                                     backup->since + 1, source->state.forgotten);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (record->trace.is_last)
-            map_put_u64(backup->renamed, record->trace.number, backup);
+        if (record->trace.is_last) /* this record has removed the channel itself */
+            note_maybe_forgotten(backup, record->trace.number);
     }
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
 /* Whether a differential backup has this delete record. It leaves out a record from before `since`, unless the
- * record may have lost its channel's name since then. An older source would still have that name. */
-static bool has_record(const struct msg_backup *backup, const struct row_delete_record *record)
+ * record may have lost its channel's name since then. The copy in an older backup still has that name. */
+static bool includes_record(const struct msg_backup *backup, const struct row_delete_record *record)
 {
     return record->log_index > backup->since ||
-           (record->channel.id.len == 0 && map_find_u64(backup->renamed, record->trace.number) != NULL);
+           (record->channel.id.len == 0 && map_find_u64(backup->maybe_forgotten, record->trace.number) != NULL);
 }
 
 /* Adds the next jobs of a differential backup to the chunk, until it is full. */
@@ -162,6 +178,7 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
     struct chunk_writer *writer = &backup->writer;
     const struct ranges *jobs = &backup->jobs;
     for (;;) {
+        /* The cursor has the log index of the last job that was sent. Take the next one in the set. */
         size_t i = ranges_first_ending_from(jobs, writer->at.number + 1);
         if (i == jobs->count)
             break;
@@ -180,7 +197,8 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
     return OK;
 }
 
-/* Moves the cursor past the proofs and the jobs, which come before the index of users in their family. */
+/* Moves the cursor to the first row of the index of users. In the family STORE_USERS, the proofs of purges and the
+ * jobs come before that index, so the cursor gets the highest key that a job can have. */
 static void skip_to_user_rows(struct msg_backup *backup)
 {
     const struct store_row last_job = {STORE_USERS, backup->source->slot, .number = UINT64_MAX, .kind = STORE_USERS_JOB,
@@ -237,8 +255,9 @@ enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct 
     arena_init(&backup->arena);
     backup->by_name = map_new();
     backup->last_changed = &backup->changed;
-    backup->renamed = map_new();
+    backup->maybe_forgotten = map_new();
 
+    /* A differential backup must know in advance which jobs and which old delete records it includes. */
     if (since != 0)
         err = find_jobs(backup, why);
     if (since != 0 && err == OK)
@@ -267,7 +286,7 @@ void msg_backup_close(struct msg_backup *backup)
     buf_done(&backup->last_value);
     arena_done(&backup->arena);
     map_free(backup->by_name, NULL);
-    map_free(backup->renamed, NULL);
+    map_free(backup->maybe_forgotten, NULL);
     ranges_done(&backup->jobs);
     free(backup);
 }
@@ -285,34 +304,39 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
     return map_find(backup->by_name, name_key_of(name, &space));
 }
 
-/* Remembers a channel for the later sections, unless it has no deleted, edited or new message. last_index: no message
- * of the channel was stored after this log index. */
-static enum err note_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index, struct why *why)
+/* For a differential backup: adds a channel to backup->changed, for the later sections, unless it has no deleted,
+ * edited or new message. last_index: no message of the channel was stored after this log index. */
+static enum err note_changed_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
+                                     struct why *why)
 {
     struct name_key space;
-    uint64_t first = 0, below;
+    uint64_t first_new_seq = 0, last_old_seq;
     enum err err = OK;
     if (last_index > backup->since)
-        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first, &below, why);
+        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq, &last_old_seq,
+                                 why);
     if (err != OK)
         return err;
 
-    bool has_new_messages = first != 0;
+    bool has_new_messages = first_new_seq != 0;
     if (!has_new_messages && rows.row->deleted_count == 0 && rows.row->edited_count == 0)
         return OK;
 
-    if (rows.row->deleted_count > 0) /* a FORGET may have stopped halfway */
-        map_put_u64(backup->renamed, rows.row->number, backup);
+    /* Forgetting can take several commands. So the delete records of a channel that still exists may have lost its
+     * name already. */
+    if (rows.row->deleted_count > 0)
+        note_maybe_forgotten(backup, rows.row->number);
 
     struct changed_channel *channel = arena_alloc(&backup->arena, sizeof(*channel));
     *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&backup->arena, rows.channel.id)},
-                                        .appended = {first, rows.row->last_seq}};
+                                        .appended = {first_new_seq, rows.row->last_seq}};
     *backup->last_changed = channel;
     backup->last_changed = &channel->next;
     map_put(backup->by_name, name_key_of(rows.channel, &space), channel);
     return OK;
 }
 
+/* Closes the iterator of step_over_messages, if it is open, and returns its error. */
 static enum err close_ahead(struct msg_backup *backup)
 {
     enum err err = store_raw_done(backup->ahead);
@@ -320,9 +344,10 @@ static enum err close_ahead(struct msg_backup *backup)
     return err;
 }
 
-/* Steps over the messages of the next channel, and keeps the last one in last_key and last_value. Returns false if
- * the channel has too many messages for that, or after an error. */
-static bool pass_messages(struct msg_backup *backup, struct channel_rows rows)
+/* Moves backup->ahead over the messages of the channel in `rows`, and keeps the last one in last_key and last_value.
+ * last_key is empty if there was none. Returns false if the channel has too many messages for that, or after an
+ * error. */
+static bool step_over_messages(struct msg_backup *backup, struct channel_rows rows)
 {
     bool has_row = true;
 
@@ -354,12 +379,13 @@ static bool pass_messages(struct msg_backup *backup, struct channel_rows rows)
     return close_ahead(backup) == OK && !has_row;
 }
 
-/* Like rows_find_newest, but must be called for the channels in the order of their keys. Most channels are short,
- * and one iterator passes them much faster than a search in each. */
+/* Finds the last message of a channel, if it was stored after the channel's row was written; otherwise returns
+ * ERR_NOT_FOUND. Unlike rows_find_newest, it must be called for the channels in the order of their keys. Most
+ * channels are short, and one iterator steps over them much faster than a search in each. */
 static enum err find_newest(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
 {
     struct store_row last;
-    if (!pass_messages(backup, rows))
+    if (!step_over_messages(backup, rows))
         return rows_find_newest(rows, &backup->source->value, ret);
     if (backup->last_key.len == 0)
         return ERR_NOT_FOUND;
@@ -392,9 +418,9 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     }
 
     if (!source_add_row(&backup->writer, &row))
-        return OK;
+        return OK; /* the chunk is full, so the next one begins with this channel */
     if (backup->since != 0)
-        return note_channel(backup, rows, last_index, why);
+        return note_changed_channel(backup, rows, last_index, why);
 
     /* count_rows will add the hash of the row as it is sent, but the slot's digest has that of the stored row. */
     backup->digest = hash128_add(backup->digest, hash128_sub(row_hash(stored), row_hash(&row)));
@@ -403,10 +429,11 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
 
 /* ---- the rows of a differential backup --------------------------------------------------------------- */
 
-/* Whether a differential backup has this dedup row. It leaves the row out if it leaves out its message: an older
- * source has both or neither. The row of a deleted or edited message stays, so that a retry does not store the old
- * text again, whichever other sources a restore has. */
-static bool has_dedup_row(const struct msg_backup *backup, const struct store_row *row)
+/* Whether a differential backup includes this dedup row. It leaves the row out if it leaves out the row's message:
+ * an older backup has both or neither. The row of a deleted or edited message stays, so that a retry does not store
+ * the old text again, whichever other backups a restore has. The rows of forgotten channels stay too: an older
+ * backup may have them only under the channel's name. */
+static bool includes_dedup_row(const struct msg_backup *backup, const struct store_row *row)
 {
     if (row->dedup.log_index > backup->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
         return true;
@@ -415,31 +442,33 @@ static bool has_dedup_row(const struct msg_backup *backup, const struct store_ro
            (ranges_has(&channel->deleted, row->dedup.seq) || ranges_has(&channel->edited, row->dedup.seq));
 }
 
-/* Notes a deleted range or an edit. It does no harm to note a row twice. */
+/* For a differential backup: adds a deleted range or an edit to its changed_channel, which later decides which dedup
+ * rows and messages are sent. It does no harm to add a row twice. */
 static void note_change(struct msg_backup *backup, const struct backup_row *row)
 {
-    struct changed_channel *channel = find_changed(backup, row->is.channel);
-    uint64_t seq = row->is.number;
-    if (channel == NULL) /* the pseudonym of a forgotten channel */
+    struct changed_channel *channel = find_changed(backup, row->decoded.channel);
+    uint64_t seq = row->decoded.number;
+    if (channel == NULL) /* the row keeps the last seq of a forgotten channel, under a pseudonym */
         return;
 
     if (!row->is_edit) {
-        ranges_add(&channel->deleted, seq, MAX(seq, row->is.deleted.end));
+        ranges_add(&channel->deleted, seq, MAX(seq, row->decoded.deleted.end));
         return;
     }
 
     ranges_add(&channel->edited, seq, seq);
-    if (row->is.message.edit.log_index > backup->since)
+    if (row->decoded.message.edit.log_index > backup->since)
         ranges_add(&channel->to_send, seq, seq);
 }
 
 /* Adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the seq in the cursor. */
-static enum err add_range(struct msg_backup *backup, struct channel channel, struct range seqs, struct why *why)
+static enum err add_message_range(struct msg_backup *backup, struct channel channel, struct range seqs, struct why *why)
 {
     struct msg_source *source = backup->source;
     struct chunk_writer *writer = &backup->writer;
-    struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel,
-                                                  MAX(seqs.start, writer->at.number + 1), seqs.end, false);
+    struct store_iter *iter =
+        store_iter_messages(source->store, source->snapshot, source->slot, channel,
+                            MAX(seqs.start, writer->at.number + 1), seqs.end, /* descending */ false);
     while (store_iter_next(iter)) {
         const struct store_row row = {.family = STORE_MESSAGES,
                                       .slot = source->slot,
@@ -456,7 +485,8 @@ static enum err add_range(struct msg_backup *backup, struct channel channel, str
     return err == OK ? OK : source_fault(source, err, "messages", why);
 }
 
-/* Adds the messages of a differential backup to the chunk, until it is full. */
+/* Adds the new and the edited messages of a differential backup to the chunk, until it is full. `sending` and
+ * `sending_range` keep the place at which the next chunk continues. */
 static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 {
     assert(backup->since != 0);
@@ -465,7 +495,7 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
         if (channel->appended.start != 0)
             ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
         for (; backup->sending_range < channel->to_send.count; backup->sending_range++) {
-            enum err err = add_range(backup, channel->name, channel->to_send.items[backup->sending_range], why);
+            enum err err = add_message_range(backup, channel->name, channel->to_send.items[backup->sending_range], why);
             if (err != OK || backup->writer.is_full)
                 return err;
         }
@@ -478,12 +508,12 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 
 /* ---- sections -------------------------------------------------------------------------------------- */
 
-/* Adds a stored row of the catalog to the chunk, unless the backup leaves it out or the chunk is full. */
+/* Adds a stored row other than a message to the chunk, unless the backup leaves it out or the chunk is full. */
 static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct why *why)
 {
     enum section section = backup->section;
     struct backup_row row;
-    bool is_kept = true;
+    bool is_included = true;
 
     /* Most rows are copied without decoding. But a differential backup must look at all except the user rows. */
     bool is_examined = backup->since != 0 && section != SECTION_USERS;
@@ -493,17 +523,17 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
         if (err != OK)
             return err;
         if (section == SECTION_CHANNELS)
-            return add_channel(backup, &row.is, why);
+            return add_channel(backup, &row.decoded, why);
         if (section == SECTION_RECORDS)
-            is_kept = has_record(backup, &row.is.record);
+            is_included = includes_record(backup, &row.decoded.record);
         else if (section == SECTION_DEDUP)
-            is_kept = has_dedup_row(backup, &row.is);
-        else
+            is_included = includes_dedup_row(backup, &row.decoded);
+        else /* SECTION_DELETED or SECTION_EDITS */
             note_change(backup, &row);
     }
 
-    assert(is_kept || backup->since != 0); /* a full backup has all rows */
-    if (is_kept)
+    assert(is_included || backup->since != 0); /* a full backup has all rows */
+    if (is_included)
         (void)source_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value);
     return OK;
 }
@@ -524,13 +554,13 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
 
         /* The cursor moves only past rows that are done, so a row that did not fit comes first in the next chunk. */
         cursor_set_key(&writer->at, store_raw_key(raw));
-        writer->is_full = scanned == SCANNED_MAX;
+        writer->is_full = scanned == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
-    (void)close_ahead(backup); /* it is at a row, so it has had no error */
-    enum err done = store_raw_done(raw);
-    if (err == OK && done != OK)
-        return source_fault(source, done, "rows", why);
+    (void)close_ahead(backup); /* if add_channel has left it open, it is at a row, and has had no error */
+    enum err iter_err = store_raw_done(raw);
+    if (err == OK && iter_err != OK)
+        return source_fault(source, iter_err, "rows", why);
     return err;
 }
 
@@ -563,8 +593,8 @@ static enum err count_rows(struct msg_backup *backup, struct why *why)
         enum err err = backup_row_decode(&row, backup->source->slot, &backup->ranges, why);
         if (err != OK)
             return err;
-        if (!row.is_edit)
-            backup->digest = hash128_add(backup->digest, row_hash(&row.is));
+        if (!row.is_edit) /* the index of edited messages is no part of the digest */
+            backup->digest = hash128_add(backup->digest, row_hash(&row.decoded));
     }
     return OK;
 }

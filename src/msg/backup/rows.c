@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs. */
+/* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs.
+ *
+ * A `struct ranges` is a set of numbers, stored as ascending ranges that include both of their ends. */
 #include "msg/backup/rows.h"
 
 #include <string.h>
@@ -10,15 +12,15 @@ enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ra
     enum err err;
     row->is_edit = raw->family == STORE_INDEXES;
     if (row->is_edit)
-        err = store_edit_decode(slot, raw->key, raw->value, &row->is);
+        err = store_edit_decode(slot, raw->key, raw->value, &row->decoded);
     else
-        err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->is);
+        err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->decoded);
 
     if (err != OK)
         return why_set(why, err, "cannot decode a row of slot %u: %s", slot, err_sentence(err));
 
-    if (row->is.slot != slot)
-        return why_set(why, ERR_CORRUPT, "slot %u has a row of slot %u", slot, row->is.slot);
+    if (row->decoded.slot != slot)
+        return why_set(why, ERR_CORRUPT, "slot %u has a row of slot %u", slot, row->decoded.slot);
     return OK;
 }
 
@@ -26,7 +28,7 @@ void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts)
 {
     counts->messages += raw->family == STORE_MESSAGES;
     counts->channels += raw->family == STORE_CHANNELS;
-    counts->hash += hash64_of(raw->value, 0); /* the value ends with a checksum that covers the key */
+    counts->hash += hash64_of(raw->value, /* key */ 0); /* the value ends with a checksum that covers the key */
 }
 
 struct bytes name_key_of(struct channel channel, struct name_key *space)
@@ -41,23 +43,23 @@ struct bytes name_key_of(struct channel channel, struct name_key *space)
 void ranges_subtract(struct ranges *ranges, const struct ranges *other)
 {
     struct ranges rest = {0};
-    size_t at = 0;
+    size_t other_at = 0;
     for (size_t i = 0; i < ranges->count; i++) {
         /* Cut out the ranges of `other` that end before this one does. */
         struct range range = ranges->items[i];
-        while (at < other->count && other->items[at].end < range.end) {
-            struct range cut = other->items[at++];
+        while (other_at < other->count && other->items[other_at].end < range.end) {
+            struct range cut = other->items[other_at++];
             if (cut.start > range.start)
                 ranges_add(&rest, range.start, cut.start - 1);
             range.start = MAX(range.start, cut.end + 1);
         }
 
-        /* The next range of `other` may cover the end of this one. It is not passed, because it may cover later ones
-         * too. */
-        if (at == other->count)
+        /* The next range of `other` may cover the end of this one. other_at stays at it, because it may cover later
+         * ranges too. */
+        if (other_at == other->count)
             ranges_add(&rest, range.start, range.end);
-        else if (other->items[at].start > range.start)
-            ranges_add(&rest, range.start, MIN(range.end, other->items[at].start - 1));
+        else if (other->items[other_at].start > range.start)
+            ranges_add(&rest, range.start, MIN(range.end, other->items[other_at].start - 1));
     }
 
     ranges_done(ranges);

@@ -2,6 +2,10 @@
 /*
  * Private header of src/msg/backup: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
  * call a function that needs a database, because lethectl links them. Thread: as msg/backup.h.
+ *
+ * Terms: A source is a backup or a data directory that a restore reads. Its catalog is the rows of a slot that come
+ * before the messages, and say which messages exist. The digest of a slot is the sum of the hashes of its rows. The
+ * floor is the log index up to which old delete records and ended jobs may have been removed.
  */
 #ifndef MSG_BACKUP_ROWS_H
 #define MSG_BACKUP_ROWS_H
@@ -17,8 +21,8 @@
 /* A row of a backup, both encoded and decoded. */
 struct backup_row {
     struct chunk_row raw;
-    struct store_row is; /* decoded */
-    /* The row is of the index of edited messages. `is` is then a message with only its key and `edit`. */
+    struct store_row decoded;
+    /* The row is of the index of edited messages. `decoded` is then a message with only its key and `edit`. */
     bool is_edit;
     /* catalog.c sets these two for a message: */
     struct listed_channel *listed;
@@ -27,12 +31,14 @@ struct backup_row {
 
 /* Decodes row->raw. `ranges` provides the memory of a delete record. Errors: as store_row_decode */
 MUST_USE enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ranges, struct why *why);
+/* Adds a row to the totals that the END frame of a backup has for each slot. */
 void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts);
 
 /* The key of a channel in a map. */
 struct name_key {
     uint8_t data[1 + CHANNEL_ID_MAX_BYTES];
 };
+/* Returns the map key of a channel: its type and its id. The result points into *space. */
 struct bytes name_key_of(struct channel channel, struct name_key *space);
 
 /* Removes the values of `other` from *ranges. */
@@ -44,9 +50,10 @@ uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
 /* Returns the hash that the row adds to the digest of its slot. */
 struct hash128 row_hash(const struct store_row *row);
 /* Whether a differential backup since this log index leaves out any jobs. If the floor has passed that index, the
- * backup has all jobs. An older source could otherwise supply a job that has changed and then expired. */
+ * backup has all jobs. Otherwise a job could have changed and then expired since that index, and a restore would take
+ * its outdated row from an older source. */
 bool backup_leaves_out_jobs(uint64_t since, struct floor floor);
-/* Whether a backup that leaves out jobs has this one. */
+/* Whether a differential backup that leaves out some jobs has this job. */
 bool backup_has_job(uint64_t since, const struct row_delete_job *job);
 
 /* ---- catalog.c ------------------------------------------------------------------------------------- */
@@ -91,7 +98,8 @@ typedef enum err row_visitor(void *arg, const struct backup_row *row, struct why
 MUST_USE enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg,
                                 struct why *why);
 struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel name); /* NULL: there is none */
-/* Adds a copy of a channel that the catalog does not have. */
+/* Adds a copy of a channel that the catalog does not have. All its seqs count as existing messages, until its deleted
+ * ranges are subtracted. */
 struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
                                            const struct row_channel *row);
 

@@ -4,7 +4,12 @@
  *
  * The slots of a backup are read at different times, so a change can be in some slots and not yet in others. These
  * changes are all monotonic: a job begins and may be cancelled, a block ends, a revision rises. So the most advanced
- * state in any slot is the newest. A first pass finds it, and a second pass writes it. */
+ * state in any slot is the newest. A first pass finds it, and a second pass writes it.
+ *
+ * Terms: A job deletes the messages that its selection describes, and has a row in every slot. It may also block a
+ * user from sending. When it ends, the names in its selection are withheld: removed from the row. A legal hold
+ * protects channels from all deletes. The seq base is the seq after which new channels begin. The digest is the sum
+ * of the hashes of a slot's rows. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -19,8 +24,8 @@ struct spread_job {
     /* is_cancelled: the job is cancelled in at least one slot. blocks: it still blocks its user in every slot that has
      * it. */
     bool is_cancelled, blocks;
-    uint32_t seen_slot; /* second pass: the last slot that had the job, plus 1 */
-    bool is_reported;
+    uint32_t seen_slot_plus_1; /* second pass: the last slot that had the job, plus 1; 0: none yet */
+    bool is_counted;           /* in result.jobs_cancelled */
 };
 
 struct spread {
@@ -37,8 +42,9 @@ struct spread {
     struct row_applied applied;
 };
 
-/* Returns whether the row has the whole selection. An ended job loses all names except that of a blocked user. */
-static bool has_selection(const struct row_delete_job *row)
+/* Returns whether the row has the job's whole selection. `withheld` has a bit for each condition that an ended job
+ * has lost. The name of a blocked user stays in the row although its bit is set. */
+static bool has_whole_selection(const struct row_delete_job *row)
 {
     int lost = row->selection.withheld;
     if (row->blocks)
@@ -59,9 +65,9 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
         map_put(spread->by_id, row->job, job);
     }
 
-    if (is_new || (has_selection(row) && !has_selection(&job->row))) {
+    if (is_new || (has_whole_selection(row) && !has_whole_selection(&job->row))) {
         job->row = *row;
-        job_keep(&spread->arena, &job->row);
+        job_keep(&spread->arena, &job->row); /* copies the row's strings */
     }
 
     job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
@@ -73,12 +79,12 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
                           struct why *why)
 {
     *ret = (struct job_rows){0};
-    struct store_iter *iter = store_iter_delete_jobs(store, NULL, slot);
+    struct store_iter *iter = store_iter_delete_jobs(store, /* snapshot */ NULL, slot);
     while (store_iter_next(iter)) {
         if (ret->count == ret->capacity)
             ret->rows = arena_grow(arena, ret->rows, ret->count, &ret->capacity, sizeof(*ret->rows));
         ret->rows[ret->count] = *store_iter_delete_job(iter);
-        job_keep(arena, &ret->rows[ret->count++]);
+        job_keep(arena, &ret->rows[ret->count++]); /* copies the row's strings, which the iterator owns */
     }
 
     enum err err = store_iter_done(iter);
@@ -91,13 +97,13 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
     struct slot_state state;
     struct retention_rules rules;
     struct job_rows jobs;
-    enum err err = slot_read_state(spread->store, NULL, slot, &state, why);
+    enum err err = slot_read_state(spread->store, /* snapshot */ NULL, slot, &state, why);
     if (err == OK)
-        err = rules_read(spread->store, NULL, slot, scratch, &rules, why);
+        err = rules_read(spread->store, /* snapshot */ NULL, slot, scratch, &rules, why);
 
     /* Rules that are newer than all before are read again, into the arena that outlives this slot. */
     if (err == OK && rules.revision > spread->rules.revision)
-        err = rules_read(spread->store, NULL, slot, &spread->arena, &spread->rules, why);
+        err = rules_read(spread->store, /* snapshot */ NULL, slot, &spread->arena, &spread->rules, why);
 
     if (err == OK)
         err = read_jobs(spread->store, slot, scratch, &jobs, why);
@@ -128,6 +134,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     else
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
+    /* Complete the row of an ended job as the command that ends a job would. */
     if (row.state != DELETE_JOB_RUNNING) {
         if (row.ended_index == 0)
             row.ended_index = row.changed_index;
@@ -147,6 +154,8 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
     row.blocks = job->blocks;
     if (job->is_cancelled && row.state == DELETE_JOB_RUNNING)
         row.state = DELETE_JOB_CANCELLED;
+
+    /* awaits_lift: the job is to be repeated when a legal hold is lifted. A cancelled job is not. */
     row.awaits_lift = old->awaits_lift && !job->is_cancelled;
     if (row.blocks != old->blocks || row.state != old->state || row.awaits_lift != old->awaits_lift)
         put_job(spread, old, row);
@@ -156,7 +165,7 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
  * cannot run. It is then recorded as cancelled, so that it gets no certificate of erasure. */
 static void begin_job(struct spread *spread, struct spread_job *job)
 {
-    bool runs = has_selection(&job->row) && !job->is_cancelled;
+    bool runs = has_whole_selection(&job->row) && !job->is_cancelled;
     struct row_delete_job row = {.state = runs ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
                                  .job = job->row.job,
                                  .selection = job->row.selection,
@@ -165,25 +174,25 @@ static void begin_job(struct spread *spread, struct spread_job *job)
                                  .erases = job->row.erases,
                                  .origin = job->row.origin,
                                  .began_ms = job->row.began_ms};
-    if (runs)
+    if (runs) /* the row may be of an ended job that blocks its user, and so still has the name */
         row.selection.withheld = 0;
-    put_job(spread, NULL, row);
+    put_job(spread, /* old */ NULL, row);
 
     /* Count each job that the restore has to cancel once, not once in each slot. */
-    if (!runs && !job->is_cancelled && !job->is_reported) {
-        job->is_reported = true;
+    if (!runs && !job->is_cancelled && !job->is_counted) {
+        job->is_counted = true;
         spread->result.jobs_cancelled++;
     }
 }
 
-/* Replaces a value of the current slot, and updates the digest. */
-static enum err put_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
+/* Replaces a slot value (a small row about the whole slot) of the current slot, and updates the digest. */
+static enum err put_slot_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
 {
     struct store_value value;
     struct bytes old = BYTES_NONE;
     struct hash128 *digest = &spread->applied.digest;
     store_value_init(&value);
-    enum err err = store_get_slot_value(spread->store, NULL, spread->slot, key, &value, &old);
+    enum err err = store_get_slot_value(spread->store, /* snapshot */ NULL, spread->slot, key, &value, &old);
 
     *digest = hash128_sub(*digest, msg_slot_value_hash(spread->slot, key, old));
     *digest = hash128_add(*digest, msg_slot_value_hash(spread->slot, key, buf_bytes(new)));
@@ -193,38 +202,41 @@ static enum err put_value(struct spread *spread, enum store_slot_key key, const 
     return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a value of slot %u", spread->slot);
 }
 
-static enum err put_values(struct spread *spread, struct why *why)
+/* Second pass: writes the highest seq base, and the newest retention rules if there are any, to the current slot. */
+static enum err put_seq_base_and_rules(struct spread *spread, struct why *why)
 {
     struct buf value = BUF_INIT;
     buf_put_le64(&value, spread->result.seq_base);
-    enum err err = put_value(spread, STORE_SLOT_SEQ_BASE, &value, why);
+    enum err err = put_slot_value(spread, STORE_SLOT_SEQ_BASE, &value, why);
 
     if (err == OK && spread->rules.revision != 0) {
         buf_clear(&value);
         retention_rules_encode(&spread->rules, &value);
-        err = put_value(spread, STORE_SLOT_RULES, &value, why);
+        err = put_slot_value(spread, STORE_SLOT_RULES, &value, why);
     }
     buf_done(&value);
     return err;
 }
 
-/* Second pass: writes the newest state to the current slot. known_ms: as in msg_spread. */
+/* Second pass: writes the newest state to the current slot. known_ms: the time up to which the slot's source was
+ * current. */
 static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
 {
     struct job_rows jobs;
-    enum err err = store_get_applied(spread->store, NULL, spread->slot, &spread->applied);
+    enum err err = store_get_applied(spread->store, /* snapshot */ NULL, spread->slot, &spread->applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", spread->slot);
     err = read_jobs(spread->store, spread->slot, scratch, &jobs, why);
     if (err == OK)
-        err = put_values(spread, why);
+        err = put_seq_base_and_rules(spread, why);
     if (err != OK)
         return err;
 
+    /* Update the jobs that this slot has, and mark them as seen here. */
     for (uint32_t i = 0; i < jobs.count; i++) {
         struct spread_job *job = map_find(spread->by_id, jobs.rows[i].job);
         assert_in_tests(job != NULL); /* the first pass has read the same rows */
-        job->seen_slot = spread->slot + 1;
+        job->seen_slot_plus_1 = spread->slot + 1;
         update_job(spread, job, &jobs.rows[i]);
     }
 
@@ -232,16 +244,18 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
      * have ended here, and their rows were removed (MSG_JOB_BEGINS_WITHIN_MS). */
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
         bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
-        if (job->seen_slot != spread->slot + 1 && is_early)
+        if (job->seen_slot_plus_1 != spread->slot + 1 && is_early)
             begin_job(spread, job);
     }
 
-    if (spread->jobs != NULL) /* write a purge marker: a job's certificate of erasure needs a purge in each slot */
+    /* A job gets its certificate of erasure only after each slot has purged its files. The marker asks for that
+     * purge. */
+    if (spread->jobs != NULL)
         store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){spread->applied.index, spread->now_ms});
 
     store_put_applied(spread->batch, spread->slot, &spread->applied);
-    return store_write(spread->store, spread->batch, false, why);
+    return store_write(spread->store, spread->batch, /* sync */ false, why);
 }
 
 /* Checks that a hold with this name can be added. */
@@ -268,7 +282,7 @@ enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct wh
     struct arena arena;
     struct retention_rules rules;
     arena_init(&arena);
-    enum err err = rules_read(store, NULL, 0, &arena, &rules, why);
+    enum err err = rules_read(store, /* snapshot */ NULL, /* slot */ 0, &arena, &rules, why);
     if (err == OK)
         err = check_hold(&rules.holds, hold, why);
     arena_done(&arena);

@@ -12,6 +12,13 @@
  *
  * The sources come newest first, and the first one that has a message decides about it. Each message that an undone
  * record has removed either returns, or is reported with the reason why not.
+ *
+ * Terms: A merge builds a slot from sources (backups or data directories); the newest, the decider, says what
+ * exists. A record is an item of the delete log, and is undone if the operator takes it back. The log is complete
+ * above its floor. A job deletes messages in many channels. To forget a channel is to remove it and its name from
+ * all rows; its successor is the channel that has the name in the restored store. The seal of a forgotten name is
+ * what requests have asked to delete since then. A skipped seq counts as never used. A user row says that a user has
+ * written in a channel.
  */
 #include <stdlib.h>
 
@@ -34,6 +41,8 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
     for (size_t i = 0; i < wanted->deletes_count; i++)
         if (wanted->deletes[i].slot == slot)
             ranges_add(&undo->named, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
+
+    /* The value is the address of the id, by which for_each_job notices an id that is named twice. */
     for (size_t i = 0; i < wanted->jobs_count; i++)
         map_put(undo->named_jobs, wanted->jobs[i], (void *)&wanted->jobs[i]);
     return undo;
@@ -61,20 +70,23 @@ void undo_free(struct undo *undo)
 
 /* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
 
-/* Adds an empty channel with the name of a forgotten one. It has no retention limits, because those of the old source
- * may have been lifted since. It has a new number, because the records that stay say that the old number is
- * forgotten. */
+/* Adds an empty successor for a forgotten channel. old: that channel in the current source. The successor has no
+ * retention limits, because the old ones may have been lifted since. It has a new number, because the records that
+ * stay say that the old number is forgotten. */
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old)
 {
+    /* A channel's number is made like a message id, from the log index that created the channel. The entry that has
+     * forgotten the old channel takes that role. */
     uint64_t index = channel->forgotten.index;
     const struct row_channel row = {
         .log_index = index, .created_ms = old->row.created_ms, .number = message_id_of(0, index, 0)};
     return catalog_add_channel(merge->decider, old->name, &row);
 }
 
-/* Makes the seqs of the forgotten channel deleted seqs of its successor, the channel that has its name in the
- * restored store. The successor has skipped these seqs, or has used none yet. */
+/* Turns the seqs that a forgotten channel had used into deleted seqs of its successor, so that messages can return
+ * to them. The successor has skipped these seqs, or has used none yet. old: the forgotten channel in the current
+ * source. */
 static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old)
 {
     struct listed_channel *successor = channel->successor;
@@ -85,11 +97,12 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
          * whenever a forgotten name is used again. */
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
-        row->import_position = (struct import_position){channel->forgotten.time_ms, 1};
+        row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
-    /* Among the old seqs, only those that the old channel had skipped stay skipped. */
+    /* The successor keeps its skipped seqs above last_seq. Up to last_seq, only those that the old channel had
+     * skipped stay skipped. */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
@@ -108,36 +121,41 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     ranges_done(&skipped);
 }
 
-/* Sets channel->latest_ms to the time of the successor's first message. Its messages are all from newer sources, and
- * so are already written. */
+/* Sets channel->latest_ms to the time of the successor's first message, or to UINT64_MAX if it has none. A returning
+ * message must not be later, because times ascend with seqs. The successor's messages are all from newer sources,
+ * and so are already written. */
 static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
 {
-    struct store_iter *iter = store_iter_messages(merge->options.store, NULL, merge->options.slot, channel->name,
-                                                  channel->forgotten.last_seq + 1, MSG_SEQ_MAX, false);
+    struct store_iter *iter =
+        store_iter_messages(merge->options.store, /* snapshot */ NULL, merge->options.slot, channel->name,
+                            channel->forgotten.last_seq + 1, MSG_SEQ_MAX, /* descending */ false);
     channel->latest_ms = store_iter_next(iter) ? store_iter_message(iter)->timestamp_ms : UINT64_MAX;
     return merge_fault(merge, store_iter_done(iter), why);
 }
 
-/* Sets *ret to whether a message of a forgotten channel may return. It may not if the seal of the name covers it
+/* Finds out whether a message of a forgotten channel may return. It may not if the seal of the name covers it
  * (store/forgotten.h). Nor may it if the name was used and forgotten again: the records of that channel have no
  * name, so what they have asked for is unknown. */
-static enum err check_seal(struct msg_merge *merge, const struct undone_channel *channel,
-                           const struct backup_row *message, bool *ret, struct why *why)
+static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
+                                     const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
     struct pseudonym space;
     struct forgotten name;
-    enum err err = store_get_forgotten(merge->options.store, NULL, merge->options.slot,
+    enum err err = store_get_forgotten(merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                        pseudonym_of(channel->name, merge->state.name_key, &space), &name);
 
-    bool is_sealed = message->is.number <= name.sealed_seq || message->is.message.timestamp_ms < name.sealed_ms;
+    /* The name's row has the last seq of the channel that was forgotten last under this name. */
+    bool is_sealed =
+        message->decoded.number <= name.sealed_seq || message->decoded.message.timestamp_ms < name.sealed_ms;
     bool is_last_use = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq;
-    *ret = is_last_use && !is_sealed;
+    *ret_may_return = is_last_use && !is_sealed;
     return merge_fault(merge, err, why);
 }
 
-/* Sets channel->successor: the channel that has the name now, or a new one. */
-static enum err take_successor(struct msg_merge *merge, struct undone_channel *channel,
-                               const struct listed_channel *old, struct why *why)
+/* Sets channel->successor to the channel that has the name now, or to a new one, and prepares it to take the
+ * messages of the forgotten channel. */
+static enum err prepare_successor(struct msg_merge *merge, struct undone_channel *channel,
+                                  const struct listed_channel *old, struct why *why)
 {
     channel->successor = catalog_find(merge->decider, old->name);
     if (channel->successor == NULL)
@@ -150,28 +168,29 @@ static enum err take_successor(struct msg_merge *merge, struct undone_channel *c
 static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                             struct listed_channel **ret, struct why *why)
 {
-    struct listed_channel *target = catalog_find(merge->decider, message->is.channel);
+    struct listed_channel *target = catalog_find(merge->decider, message->decoded.channel);
     enum err err = OK;
 
     /* If the message's channel was forgotten, the message can return only into a successor. */
     if (target == NULL || target->row.number != channel->number) {
         bool may_return = false;
-        err = check_seal(merge, channel, message, &may_return, why);
+        err = check_forgotten_name(merge, channel, message, &may_return, why);
         if (err == OK && may_return && channel->successor == NULL)
-            err = take_successor(merge, channel, message->listed, why);
-        bool is_in_order = message->is.message.timestamp_ms <= channel->latest_ms;
+            err = prepare_successor(merge, channel, message->listed, why);
+        bool is_in_order = message->decoded.message.timestamp_ms <= channel->latest_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
 
     /* A message can return only to a seq that is deleted. */
-    bool is_deleted = target != NULL && ranges_has(&target->deleted, message->is.number);
+    bool is_deleted = target != NULL && ranges_has(&target->deleted, message->decoded.number);
     *ret = is_deleted ? target : NULL;
     return err;
 }
 
 /* ---- the messages of a source ---------------------------------------------------------------------- */
 
-/* Sets *ret to what the undo knows about a user in a channel. The first call reads the user's row. */
+/* Sets *ret to what the undo knows about the user `name` in a channel. The first call creates that entry, and reads
+ * the user row into it. */
 static enum err find_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
                             struct sender **ret, struct why *why)
 {
@@ -186,9 +205,12 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     if (*ret != NULL)
         return OK;
 
+    /* A log index of UINT64_MAX says that there is no user row. A message without a sender's name never has one. */
     struct sender *sender = arena_alloc(&undo->arena, sizeof(*sender));
-    *sender =
-        (struct sender){undo->senders, arena_copy(&undo->arena, name), channel->name, .row.log_index = UINT64_MAX};
+    *sender = (struct sender){.next = undo->senders,
+                              .name = arena_copy(&undo->arena, name),
+                              .channel = channel->name,
+                              .row.log_index = UINT64_MAX};
     undo->senders = sender;
     map_put(undo->by_sender, buf_bytes(&undo->key), sender);
     *ret = sender;
@@ -196,15 +218,16 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
         return OK;
 
     struct row_user_channel row;
-    enum err err = store_get_user_channel(merge->options.store, NULL, merge->options.slot, name, channel->name, &row);
+    enum err err = store_get_user_channel(merge->options.store, /* snapshot */ NULL, merge->options.slot, name,
+                                          channel->name, &row);
     if (err == OK)
         sender->row = row;
     return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
 }
 
-/* Counts messages that stay deleted, in one item for each channel, reason and cause. cause: the log index of the
- * delete or job in `kept`, or 0. */
-static void keep_deleted(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause)
+/* Counts messages that stay deleted, for the report, in one item for each channel, reason and cause. cause: the log
+ * index of the delete or job in `kept`, or 0 if the reason involves neither. */
+static void count_kept(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause)
 {
     buf_clear(&undo->key);
     buf_put_le64(&undo->key, channel->number);
@@ -228,7 +251,7 @@ static void keep_deleted(struct undo *undo, struct undone_channel *channel, stru
 static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
                           const struct backup_row *message)
 {
-    uint64_t seq = message->is.number;
+    uint64_t seq = message->decoded.number;
     struct range *seqs = &channel->returned_seqs;
     if (channel->returned == 0)
         *seqs = (struct range){seq, seq};
@@ -236,38 +259,43 @@ static void note_returned(struct undone_channel *channel, struct sender *sender,
         *seqs = (struct range){MIN(seqs->start, seq), MAX(seqs->end, seq)};
     channel->returned++;
 
+    /* The user row will need the sender's lowest seq, and the log index of the sender's newest message. */
     struct row_user_channel *row = &sender->returned;
     row->first_seq = row->first_seq == 0 ? seq : MIN(row->first_seq, seq);
-    row->log_index = MAX(row->log_index, message_id_log_index(message->is.message.message_id));
+    row->log_index = MAX(row->log_index, message_id_log_index(message->decoded.message.message_id));
 
     /* last_timestamp_ms must not be below the time of any message. A successor without messages may have a lower
      * one. */
-    target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->is.message.timestamp_ms);
+    target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->decoded.message.timestamp_ms);
 }
 
 /* Decides about a message that the undone record at removed_index has removed. If the message returns, sets *ret to
  * its channel. Otherwise counts it with the reason why it stays deleted. */
-static enum err judge(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
-                      uint64_t removed_index, struct listed_channel **ret, struct why *why)
+static enum err judge_message(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
+                              uint64_t removed_index, struct listed_channel **ret, struct why *why)
 {
     struct undo *undo = merge->undo;
-    uint64_t seq = message->is.number;
-    const struct claim *other = undo_find_record(&channel->later, seq, message->is.message.timestamp_ms, removed_index);
+    uint64_t seq = message->decoded.number;
+
+    /* The message stays deleted if a delete that is not undone has asked for it too. */
+    const struct claim *other =
+        undo_find_record(&channel->later, seq, message->decoded.message.timestamp_ms, removed_index);
     if (other != NULL) {
         const struct msg_kept kept = {.count = 1,
                                       .reason = MSG_KEPT_BY_DELETE,
                                       .delete_id = {merge->options.slot, other->log_index},
                                       .is_erasure = other->erases};
-        keep_deleted(undo, channel, kept, other->log_index);
+        count_kept(undo, channel, kept, other->log_index);
         return OK;
     }
 
+    /* The same holds for a job that is not undone, even if it only may select the message. */
     struct sender *sender = NULL;
     const struct row_delete_job *job = NULL;
     bool is_certain = false;
-    enum err err = find_sender(merge, channel, message->is.message.body.from_uid, &sender, why);
+    enum err err = find_sender(merge, channel, message->decoded.message.body.from_uid, &sender, why);
     if (err == OK)
-        err = undo_find_job(merge, channel, sender, &message->is.message, removed_index, &job, &is_certain, why);
+        err = undo_find_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain, why);
     if (err != OK)
         return err;
     if (job != NULL) {
@@ -275,18 +303,19 @@ static enum err judge(struct msg_merge *merge, struct undone_channel *channel, c
                                       .reason = is_certain ? MSG_KEPT_BY_JOB : MSG_KEPT_IN_DOUBT,
                                       .job = job->job,
                                       .is_erasure = job->erases};
-        keep_deleted(undo, channel, kept, job->log_index);
+        count_kept(undo, channel, kept, job->log_index);
         return OK;
     }
 
+    /* If the message was edited after this source, the text at hand is the replaced one. */
     if (ranges_has(&channel->later.edited, seq)) {
-        keep_deleted(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, 0);
+        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, /* cause */ 0);
         return OK;
     }
 
     err = find_target(merge, channel, message, ret, why);
     if (err == OK && *ret == NULL)
-        keep_deleted(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, 0);
+        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, /* cause */ 0);
     else if (err == OK)
         note_returned(channel, sender, *ret, message);
     return err;
@@ -297,9 +326,11 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
 {
     assert(merge->source != merge->decider);
     struct undo *undo = merge->undo;
-    uint64_t seq = message->is.number;
+    uint64_t seq = message->decoded.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, message->listed->row.number);
     *ret = NULL;
+
+    /* Ignore the message if nothing is undone in its channel, or if a newer source has already had it. */
     if (channel == NULL || ranges_has(&channel->judged, seq))
         return OK;
 
@@ -309,6 +340,7 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     if (has_short_log)
         return OK;
 
+    /* Once for each source, read the delete records that came after it. */
     if (!undo->has_read_later) {
         undo->has_read_later = true;
         enum err err = undo_read_later_records(merge, why);
@@ -322,19 +354,22 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
         return OK;
 
     ranges_add(&channel->judged, seq, seq);
-    return judge(merge, channel, message, remover->log_index, ret, why);
+    return judge_message(merge, channel, message, remover->log_index, ret, why);
 }
 
 enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, bool is_whole, struct why *why)
 {
     struct undo *undo = merge->undo;
+
+    /* The next source is older, so it needs its own view of the records that came after it. */
     if (undo->has_read_later) {
         for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
             later_records_done(&channel->later);
         undo->has_read_later = false;
     }
 
-    /* A source that has supplied old records may have brought records and jobs that are undone. */
+    /* Search the delete log for undone records after the first source, and again whenever a source has supplied
+     * older records and jobs, which lowers complete_after. */
     bool has_more_records = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
 
@@ -355,11 +390,12 @@ bool undo_needs_source(const struct undo *undo)
 /* Writes the user row of a sender whose messages have returned. The undone job may have removed the old row, or a
  * later message may have written a new one. The old row may also be marked as idle. The new one is not, because its
  * user has messages again. */
-static enum err put_sender(struct msg_merge *merge, const struct sender *sender, struct why *why)
+static enum err put_user_row(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     struct row_user_channel old, row = sender->returned;
-    enum err err = store_get_user_channel(merge->options.store, NULL, slot, sender->name, sender->channel, &old);
+    enum err err =
+        store_get_user_channel(merge->options.store, /* snapshot */ NULL, slot, sender->name, sender->channel, &old);
     if (err != OK && err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
@@ -378,12 +414,12 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 {
     const struct msg_merge_options *options = &merge->options;
 
-    /* No usable source has had the messages that were not judged. */
+    /* `judged` has the seqs that were found in a source. No usable source has had the other deleted messages. */
     uint64_t judged = ranges_size(&channel->judged);
     if (judged < channel->deleted) {
         const struct msg_kept unseen = {.count = channel->deleted - judged,
                                         .reason = merge->undo->has_short_log ? MSG_KEPT_SHORT_LOG : MSG_KEPT_NO_SOURCE};
-        keep_deleted(merge->undo, channel, unseen, 0);
+        count_kept(merge->undo, channel, unseen, /* cause */ 0);
     }
 
     merge->result.undone += channel->deleted;
@@ -399,14 +435,15 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* If old records are still missing, a source may have supplied some of them without causing a survey. */
+    /* If old records are still missing, a source may have supplied some of them without lowering complete_after. The
+     * delete log was then not searched again, so search it now. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);
 
     for (const struct sender *sender = undo->senders; err == OK && sender != NULL; sender = sender->next)
         if (sender->name.len > 0 && sender->returned.first_seq != 0)
-            err = put_sender(merge, sender, why);
+            err = put_user_row(merge, sender, why);
 
     for (struct undone_channel *channel = undo->channels; err == OK && channel != NULL; channel = channel->next)
         report_channel(merge, channel);

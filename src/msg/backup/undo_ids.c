@@ -6,12 +6,19 @@
  * and get a certificate of erasure that is not true.
  *
  * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job
- * would run again. */
+ * would run again.
+ *
+ * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
+ * newest, the decider, says what exists. "Named" means that the operator has given its id. A record is an item of
+ * the delete log; the log is complete above its floor. A job deletes messages in many channels, and its records have
+ * its id as their request id. An erasure is a delete whose bytes are purged from the files at once. A forgotten
+ * channel was removed together with its name, so its records have only its number (record->trace). */
 #include "msg/backup/undoing.h"
 
-static struct job_source source_of(const struct msg_merge *merge, struct arena *arena)
+/* Returns where jobs_find_id is to read: the slot in the new store. What it finds is allocated in `arena`. */
+static struct job_source job_source_of(const struct msg_merge *merge, struct arena *arena)
 {
-    return (struct job_source){merge->options.store, NULL, merge->options.slot, arena};
+    return (struct job_source){merge->options.store, /* snapshot */ NULL, merge->options.slot, arena};
 }
 
 static bool is_of_named_job(const struct undo *undo, const struct row_delete_record *record)
@@ -21,12 +28,12 @@ static bool is_of_named_job(const struct undo *undo, const struct row_delete_rec
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-/* Checks that a named job can be undone, if a source has supplied it already. Lowers first_index to the job's
- * beginning, because its records come after that. */
-static enum err survey_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
+/* Checks that a named job can be undone, if a source has supplied it already. Lowers undo->first_index, below which
+ * nothing is undone, to the job's beginning, because its records come after that. */
+static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     struct job_rows found;
-    enum err err = jobs_find_id(source_of(merge, scratch), id, &found, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
     if (err != OK || found.count == 0)
         return merge_fault(merge, err, why);
 
@@ -43,12 +50,13 @@ static enum err survey_job(struct msg_merge *merge, struct bytes id, struct aren
     return OK;
 }
 
-/* Removes the row of a named job. Errors: ERR_NOT_FOUND if no source knows the job. */
+/* Removes the row of a named job from the new store, and its hash from the slot's digest. Errors: ERR_NOT_FOUND if
+ * no source knows the job. */
 static enum err remove_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     struct job_rows found;
-    enum err err = jobs_find_id(source_of(merge, scratch), id, &found, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
     if (err != OK)
         return merge_fault(merge, err, why);
 
@@ -63,7 +71,8 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     return OK;
 }
 
-/* Calls `each` once for each named job. */
+/* Calls `each` once for each named job, with its id and an arena that is cleared after the call. Stops at the first
+ * error. */
 static enum err for_each_job(struct msg_merge *merge,
                              enum err (*each)(struct msg_merge *, struct bytes, struct arena *, struct why *),
                              struct why *why)
@@ -73,6 +82,7 @@ static enum err for_each_job(struct msg_merge *merge,
     enum err err = OK;
     arena_init(&scratch);
     for (const struct bytes *id = wanted->jobs; err == OK && id != wanted->jobs + wanted->jobs_count; id++) {
+        /* For an id that is named several times, the map has the address of only one of the copies. */
         bool is_repeated = map_find(merge->undo->named_jobs, *id) != id;
         if (!is_repeated)
             err = each(merge, *id, &scratch, why);
@@ -85,8 +95,8 @@ static enum err for_each_job(struct msg_merge *merge,
 /* ---- records --------------------------------------------------------------------------------------- */
 
 /* Checks that a record which the operator has named can be undone. */
-static enum err check_named(struct msg_merge *merge, const struct row_delete_record *record, struct arena *scratch,
-                            struct why *why)
+static enum err check_named_record(struct msg_merge *merge, const struct row_delete_record *record,
+                                   struct arena *scratch, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     if (delete_is_edit(&record->origin) || record->origin.erases)
@@ -97,7 +107,7 @@ static enum err check_named(struct msg_merge *merge, const struct row_delete_rec
 
     /* The request id may be that of a job which the operator has not named. */
     struct job_rows job;
-    enum err err = jobs_find_id(source_of(merge, scratch), record->origin.request_id, &job, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, NULL);
     if (err != OK || job.count == 0)
         return merge_fault(merge, err, why);
     return why_set(why, ERR_CONFLICT,
@@ -105,7 +115,7 @@ static enum err check_named(struct msg_merge *merge, const struct row_delete_rec
                    record->log_index, (int)job.rows[0].job.len, (const char *)job.rows[0].job.data);
 }
 
-/* The requests that were split into several records. Each part names the one before. */
+/* The requests that were split into several records (parts). Each part has the log index of the one before. */
 struct split_requests {
     struct map *first_of; /* owned; the log index of a later part -> that of the first, in `arena` */
     struct arena arena;   /* owned */
@@ -118,7 +128,8 @@ static uint64_t first_part_of(const struct split_requests *split, uint64_t log_i
     return first == NULL ? log_index : *first;
 }
 
-/* Reads the whole delete log. Checks the named records, and puts the first part of each one's request into *ret. */
+/* Reads the whole delete log, and fills `split`. Checks that the named records can be undone, and adds the log index
+ * of the first part of each one's request to *ret. */
 static enum err find_named_requests(struct msg_merge *merge, struct split_requests *split, struct ranges *ret,
                                     struct why *why)
 {
@@ -126,8 +137,8 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
     enum err err = OK;
     arena_init(&scratch);
 
-    struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, 0, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(merge->options.store, /* snapshot */ NULL, merge->options.slot,
+                                                    /* channel */ NULL, 0, UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->origin.previous_index != 0) {
@@ -139,18 +150,18 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
         if (ranges_has(&merge->undo->named, record->log_index)) {
             uint64_t first = first_part_of(split, record->log_index);
             ranges_add(ret, first, first);
-            err = check_named(merge, record, &scratch, why);
+            err = check_named_record(merge, record, &scratch, why);
             arena_clear(&scratch);
         }
     }
 
     arena_done(&scratch);
-    enum err done = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, done, why) : err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK ? merge_fault(merge, iter_err, why) : err;
 }
 
-/* Returns the undone channel of a record, and creates it at the first call. */
-static struct undone_channel *channel_of(struct msg_merge *merge, const struct row_delete_record *record)
+/* Returns the undo's entry for the channel of a record, and creates it at the first call. */
+static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
     const struct listed_channel *listed = catalog_find(merge->decider, record->channel);
@@ -169,7 +180,7 @@ static struct undone_channel *channel_of(struct msg_merge *merge, const struct r
     return channel;
 }
 
-/* Adds a record to the undone ones. */
+/* Adds a record to the undone ones, and counts its messages in the undo's entry for its channel. */
 static void note_undone(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
@@ -178,7 +189,7 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
     ranges_add(&undo->records, record->log_index, record->log_index);
     undo->first_index = MIN(undo->first_index, record->log_index);
 
-    struct undone_channel *channel = channel_of(merge, record);
+    struct undone_channel *channel = find_or_add_channel(merge, record);
     channel->deleted += record->deleted_count;
 
     /* The last record of a forgotten channel covers all seqs that the channel had used. */
@@ -189,12 +200,13 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
     }
 }
 
-/* Notes the records of the named jobs, and of `requests`, which has the log index of each request's first record. */
+/* Marks as undone all records of the named jobs and of `requests`, which has the log index of each request's first
+ * record. */
 static enum err find_undone_records(struct msg_merge *merge, const struct split_requests *split,
                                     const struct ranges *requests, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL, 0, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(merge->options.store, /* snapshot */ NULL, merge->options.slot,
+                                                    /* channel */ NULL, 0, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_named =
@@ -210,6 +222,8 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
+
+    /* By these two values, the callers know whether what they have derived from the last search is still current. */
     undo->surveys++;
     undo->surveyed_after = merge->complete_after;
     if (undo->named.count == 0 && undo->wanted->jobs_count == 0)
@@ -219,7 +233,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct ranges requests = {0};
     arena_init(&split.arena);
 
-    enum err err = for_each_job(merge, survey_job, why);
+    enum err err = for_each_job(merge, check_named_job, why);
     if (err == OK && undo->named.count > 0)
         err = find_named_requests(merge, &split, &requests, why);
     if (err == OK)
@@ -238,6 +252,8 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
     uint32_t slot = merge->options.slot;
+
+    /* Take the lowest named log index that is not among the undone records. */
     struct ranges unknown = {0};
     ranges_add_all(&unknown, undo->named.items, undo->named.count);
     ranges_subtract(&unknown, &undo->records);
@@ -265,7 +281,7 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
 
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, snapshot, slot, NULL, undo->first_index, UINT64_MAX);
+        store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL, undo->first_index, UINT64_MAX);
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -275,13 +291,14 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         store_remove_delete_record(merge->batch, slot, record);
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
+        /* kept_count counts the records that have outlived the floor. */
         merge->state.floor.kept_count -= record->log_index <= merge->state.floor.index;
         err = merge_write_if_full(merge, why);
     }
 
-    enum err done = store_iter_done(iter);
+    enum err iter_err = store_iter_done(iter);
     store_snapshot_free(merge->options.store, snapshot);
-    return err == OK ? merge_fault(merge, done, why) : err;
+    return err == OK ? merge_fault(merge, iter_err, why) : err;
 }
 
 enum err undo_remove(struct msg_merge *merge, struct why *why)

@@ -12,7 +12,13 @@
  * that is older than the job, is still there, and is not in that list belongs to someone else.
  *
  * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. DROP_SENDERS
- * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone. */
+ * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone.
+ *
+ * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
+ * newest, the decider, says what exists. A record is an item of the delete log. A claim is a range of seqs that one
+ * record covers. A demand is what a delete by number or by time asks for: the messages up to a seq, perhaps only
+ * those before a time. A job deletes the messages of some users or channels; when it ends, their names are withheld
+ * (removed) from its row. To forget a channel is to remove it and its name from all rows. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -26,7 +32,7 @@ static void append_claim(struct claims *claims, struct claim claim, struct range
     claims->items[claims->count++] = claim;
 }
 
-/* Adds the parts of claim.seqs that no earlier claim has. */
+/* Adds the parts of claim.seqs that no earlier claim has. So each seq stays with the first record that covers it. */
 static void claims_add(struct claims *claims, struct claim claim)
 {
     const struct ranges *taken = &claims->seqs;
@@ -34,6 +40,7 @@ static void claims_add(struct claims *claims, struct claim claim)
     if (from > end)
         return;
 
+    /* Add the gaps before and between the taken ranges that overlap the claim, and then what is left after them. */
     for (size_t i = ranges_first_ending_from(taken, from); i < taken->count && taken->items[i].start <= end; i++) {
         if (taken->items[i].start > from)
             append_claim(claims, claim, (struct range){from, taken->items[i].start - 1});
@@ -56,7 +63,9 @@ static void claims_sort(struct claims *claims)
         qsort(claims->items, claims->count, sizeof(*claims->items), compare_claims);
 }
 
-static int compare_with_claim(const void *seq, const void *claim)
+/* For bsearch: returns 0 if the seq lies in the claim, a negative value if it is below, and a positive one if it is
+ * above. */
+static int compare_seq_with_claim(const void *seq, const void *claim)
 {
     const struct range *seqs = &((const struct claim *)claim)->seqs;
     return (*(const uint64_t *)seq > seqs->end) - (*(const uint64_t *)seq < seqs->start);
@@ -66,7 +75,7 @@ const struct claim *claims_find(const struct claims *claims, uint64_t seq)
 {
     if (claims->count == 0)
         return NULL;
-    return bsearch(&seq, claims->items, claims->count, sizeof(*claims->items), compare_with_claim);
+    return bsearch(&seq, claims->items, claims->count, sizeof(*claims->items), compare_seq_with_claim);
 }
 
 static void claims_done(struct claims *claims)
@@ -86,18 +95,18 @@ void later_records_done(struct later_records *later)
     *later = (struct later_records){0};
 }
 
-/* Whether `demand` asks for every message that `other` asks for. */
-static bool includes(struct delete_demand demand, struct delete_demand other)
+/* Whether `demand` asks for every message that `other` asks for. A before_ms of 0 means that there is no time limit. */
+static bool demand_includes(struct delete_demand demand, struct delete_demand other)
 {
-    bool is_later = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
-    return is_later && demand.last_seq >= other.last_seq;
+    bool includes_times = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
+    return includes_times && demand.last_seq >= other.last_seq;
 }
 
 /* Adds a demand, and drops the latest ones that it includes. That keeps the list short for an application that trims
  * a channel: it makes one demand after another, and each includes the previous one. */
 static void add_demand(struct later_records *later, struct delete_demand demand, const struct row_delete_record *record)
 {
-    while (later->demands_count > 0 && includes(demand, later->demands[later->demands_count - 1].demand))
+    while (later->demands_count > 0 && demand_includes(demand, later->demands[later->demands_count - 1].demand))
         later->demands_count--;
 
     later->demands =
@@ -106,7 +115,8 @@ static void add_demand(struct later_records *later, struct delete_demand demand,
         (struct later_demand){demand, {.log_index = record->log_index, .erases = record->origin.erases}};
 }
 
-/* Adds what a delete record says about a channel to `later`. */
+/* Adds what a delete record says about a channel to `later`: the seqs that it has edited or deleted, and its demand.
+ * is_undone: the undo takes this record back. */
 static void note_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
 {
     if (delete_is_edit(&record->origin)) {
@@ -122,7 +132,7 @@ static void note_record(struct later_records *later, const struct row_delete_rec
     }
 
     /* A retention limit always asks for all older messages, although its range begins at the first one that was
-     * left. */
+     * left. So it counts as a demand up to the end of that range. The ttl of single messages is no such limit. */
     struct delete_demand demand = record->origin.demand;
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
@@ -135,32 +145,35 @@ static void note_record(struct later_records *later, const struct row_delete_rec
 const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
                                      uint64_t removed_index)
 {
+    /* Look for a record whose ranges have the seq, and then for one whose demand covers the message. */
     const struct claim *ret = claims_find(&later->others, seq);
     for (uint32_t i = 0; ret == NULL && i < later->demands_count; i++) {
         /* A demand counts only if it came after the removal, when the message was already gone. */
-        const struct later_demand *one = &later->demands[i];
-        if (one->record.log_index > removed_index && delete_demand_covers(one->demand, seq, timestamp_ms))
-            ret = &one->record;
+        const struct later_demand *candidate = &later->demands[i];
+        if (candidate->record.log_index > removed_index && delete_demand_covers(candidate->demand, seq, timestamp_ms))
+            ret = &candidate->record;
     }
     return ret;
 }
 
-/* Returns a map from channel numbers to the undone channels that the current source has. A channel that has the name
- * of a forgotten one continues its seqs, so a record of either concerns the messages of the old one. */
+/* Returns a map from channel numbers to the undone channels that the current source has; the caller frees it. A
+ * channel that has the name of a forgotten one continues its seqs, so a record of either concerns the messages of
+ * the old one, and both numbers lead to it. Also fills in the names of forgotten channels from the source. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
-    for (const struct listed_channel *then = merge->source->channels; then != NULL; then = then->next) {
-        struct undone_channel *channel = map_find_u64(merge->undo->by_number, then->row.number);
+    for (const struct listed_channel *in_source = merge->source->channels; in_source != NULL;
+         in_source = in_source->next) {
+        struct undone_channel *channel = map_find_u64(merge->undo->by_number, in_source->row.number);
         if (channel == NULL)
             continue;
         if (channel->name.id.len == 0)
-            channel->name = (struct channel){then->name.type, arena_copy(&merge->undo->arena, then->name.id)};
+            channel->name = (struct channel){in_source->name.type, arena_copy(&merge->undo->arena, in_source->name.id)};
 
-        const struct listed_channel *now = catalog_find(merge->decider, then->name);
-        map_put_u64(ret, then->row.number, channel);
-        if (now != NULL)
-            map_put_u64(ret, now->row.number, channel);
+        const struct listed_channel *in_decider = catalog_find(merge->decider, in_source->name);
+        map_put_u64(ret, in_source->row.number, channel);
+        if (in_decider != NULL)
+            map_put_u64(ret, in_decider->row.number, channel);
     }
     return ret;
 }
@@ -169,8 +182,8 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
     struct map *channels = map_source_channels(merge);
-    struct store_iter *iter = store_iter_delete_log(merge->options.store, NULL, merge->options.slot, NULL,
-                                                    merge->source->scope.index + 1, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(merge->options.store, /* snapshot */ NULL, merge->options.slot,
+                                                    /* channel */ NULL, merge->source->scope.index + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
 
@@ -195,7 +208,7 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
 /* Whether a job selects something. The values ascend, so the answer for two conditions together is the lower one. */
 enum answer { NO, MAYBE, YES };
 
-/* Whether a list of le64 values has this number. */
+/* Whether a list of 64-bit little-endian numbers has this number. */
 static bool list_has(struct bytes list, uint64_t number)
 {
     struct reader numbers = reader_of(list);
@@ -205,18 +218,22 @@ static bool list_has(struct bytes list, uint64_t number)
     return false;
 }
 
-/* Returns whether a job selects a channel. The answer can be MAYBE only if the job has lost its channel id or
- * prefix. */
+/* Returns whether a job selects a channel. The answer can be MAYBE only if the job's channel id or prefix is
+ * withheld. */
 static enum answer selects_channel(const struct row_delete_job *job, const struct undone_channel *channel)
 {
     const struct selection *selection = &job->selection;
+
+    /* First the conditions that the job still has. token_prefix: the channels to which the job's access token was
+     * limited. */
     if (!selection_has_channel(selection, channel->name) ||
         !bytes_has_prefix(channel->name.id, selection->token_prefix))
         return NO;
 
+    /* If no condition is withheld, that was the whole test. Otherwise use what the job has noted at its end. */
     if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
         return YES;
-    if (job->channels == JOB_CHANNELS_NONE)
+    if (job->channels == JOB_CHANNELS_NONE) /* its one channel is in another slot */
         return NO;
 
     /* The job's list has only the channels that existed at its end. */
@@ -226,26 +243,28 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
     return list_has(job->channel_numbers, channel->number) ? YES : NO;
 }
 
-/* Returns whether a job selects the messages of a user. The answer can be MAYBE only if the job has lost its names. */
+/* Returns whether a job selects the messages of a user. The answer can be MAYBE only if the job's user names are
+ * withheld. */
 static enum answer selects_sender(const struct row_delete_job *job, const struct sender *sender)
 {
     const struct selection *selection = &job->selection;
     if (selection->from_uid.len == 0 && (selection->withheld & SELECTION_FROM_UID) == 0)
-        return YES;
+        return YES; /* the job has no condition on users */
     if (sender->name.len == 0)
         return NO;
     if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    /* A user row that is older than the job, and that the job has neither removed nor listed, is of another user. */
+    /* The names are withheld. At its end, the job has removed the rows of its users from the index of users, or has
+     * listed them in left_rows. So a row that is older than the job, still there, and not listed is of another user. */
     bool has_seen_row = job->lists_left_rows && sender->row.log_index < job->log_index;
     if (has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)))
         return NO;
     return MAYBE;
 }
 
-static enum answer selects(const struct row_delete_job *job, const struct undone_channel *channel,
-                           const struct sender *sender)
+static enum answer selects_sender_in_channel(const struct row_delete_job *job, const struct undone_channel *channel,
+                                             const struct sender *sender)
 {
     enum answer of_sender = selects_sender(job, sender);
     if (of_sender == NO)
@@ -254,9 +273,11 @@ static enum answer selects(const struct row_delete_job *job, const struct undone
     return MIN(of_sender, of_channel);
 }
 
-/* Whether a job asks for a message, if it selects its channel and its sender. A job that was already done or
- * cancelled when the message was removed has left it on purpose. A held job still wants it gone. */
-static bool covers(const struct row_delete_job *job, const struct row_message *message, uint64_t removed_index)
+/* Whether a job asks for a message, provided that it selects the message's channel and sender. A job covers only
+ * messages that were stored before it began. If it was already done or cancelled when the record at removed_index
+ * removed the message, it has left the message on purpose. A job that a legal hold has stopped still wants it gone. */
+static bool job_covers_message(const struct row_delete_job *job, const struct row_message *message,
+                               uint64_t removed_index)
 {
     bool has_closed = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
     bool had_ended = has_closed && job->ended_index < removed_index;
@@ -264,12 +285,13 @@ static bool covers(const struct row_delete_job *job, const struct row_message *m
     return !had_ended && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
 
-/* Adds the jobs in a part of an index to undo->jobs, except those that are undone. */
+/* Appends the jobs that `range` selects from an index of jobs to undo->jobs, except those that are undone. */
 static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;
     struct job_rows found, *jobs = &undo->jobs;
-    const struct job_source source = {merge->options.store, NULL, merge->options.slot, &undo->jobs_arena};
+    const struct job_source source = {merge->options.store, /* snapshot */ NULL, merge->options.slot,
+                                      &undo->jobs_arena};
     enum err err = jobs_find(source, range, &found, NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++) {
         if (map_find(undo->named_jobs, found.rows[i].job) != NULL)
@@ -281,7 +303,9 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
     return merge_fault(merge, err, why);
 }
 
-/* Reads the jobs that are not undone into undo->jobs, unless no source has added any since the last time. */
+/* Fills undo->jobs with the jobs that may keep a message deleted: those that are not undone, and that are running,
+ * are stopped by a legal hold, or have changed after the first undone delete. Does nothing if the list is current:
+ * it is read once after each undo_survey, which runs when a source has added records and jobs. */
 static enum err read_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
@@ -309,24 +333,25 @@ enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *cha
     if (err != OK)
         return err;
 
-    /* There can be thousands of jobs, and most senders have none. So look at all of them only once for each sender. */
+    /* There can be thousands of jobs, and most senders have none. So find out once for each sender whether any job
+     * may select it. The answer holds until the next undo_survey, after which there may be more jobs. */
     const struct job_rows *jobs = &undo->jobs;
     if (sender->survey != undo->surveys) {
         sender->survey = undo->surveys;
-        sender->is_suspected = false;
-        for (uint32_t i = 0; !sender->is_suspected && i < jobs->count; i++)
-            sender->is_suspected = selects(&jobs->rows[i], channel, sender) != NO;
+        sender->may_be_selected = false;
+        for (uint32_t i = 0; !sender->may_be_selected && i < jobs->count; i++)
+            sender->may_be_selected = selects_sender_in_channel(&jobs->rows[i], channel, sender) != NO;
     }
 
-    if (!sender->is_suspected)
+    if (!sender->may_be_selected)
         return OK;
 
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct row_delete_job *job = &jobs->rows[i];
-        if (!covers(job, message, removed_index))
+        if (!job_covers_message(job, message, removed_index))
             continue;
 
-        enum answer answer = selects(job, channel, sender);
+        enum answer answer = selects_sender_in_channel(job, channel, sender);
         if (answer != NO) {
             *ret = job;
             *ret_is_certain = answer == YES;

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg/backup: the state of an undo in one slot. undo_ids.c finds the deletes that are taken
  * back. undo_requests.c finds the other requests that have asked for the same messages. undo.c brings the messages
- * back. Thread: as msg/backup.h. */
+ * back. Thread: as msg/backup.h.
+ *
+ * Terms: An undo is a restore that takes back deletes; their records in the delete log are "undone". A demand is
+ * what a delete by number or by time has asked for, whether the messages were still there or not. A job deletes
+ * messages in many channels. To forget a channel is to remove it and its name from all rows. */
 #ifndef MSG_BACKUP_UNDOING_H
 #define MSG_BACKUP_UNDOING_H
 
@@ -12,7 +16,7 @@
 struct claim {
     struct range seqs;
     uint64_t log_index;
-    bool is_undone, erases;
+    bool is_undone, erases; /* erases: the delete is an erasure, which is final */
 };
 
 /* For each seq, the first record of some kind that covers it. */
@@ -73,8 +77,8 @@ struct sender {
     struct bytes name;
     struct channel channel;
     struct row_user_channel row;      /* in the deciding source; log_index UINT64_MAX: it has none */
-    uint32_t survey;                  /* the value of undo.surveys for which is_suspected is valid */
-    bool is_suspected;                /* some job may select this user in this channel */
+    uint32_t survey;                  /* the value of undo.surveys for which may_be_selected is valid */
+    bool may_be_selected;             /* some job may select this user in this channel */
     struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */
 };
 
