@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes and reads the frames of a backup. The checksum of a frame is seeded with that of the frame before it in the
- * same slot, so it also detects frames that are missing, repeated or out of order. */
+ * same slot, so it also detects frames that are missing, repeated or out of order.
+ *
+ * Terms: A backup has the slots (shards) of a cluster in ascending order, each as a BEGIN frame, ROWS frames and an
+ * END frame. A frame is a header, a body and a checksum. The mark (FRAME_MARK) is the five bytes with which every
+ * header begins. The head is the body of a BEGIN frame. A reader accepts a frame when it has checked it and moved
+ * past it. */
 #include "backup/backup.h"
 
 #include <errno.h>
@@ -19,8 +24,10 @@ enum {
     VERSION = 1,
     MAGIC_BYTES = 4,
     MARK_BYTES = MAGIC_BYTES + 1,
-    HEADER_BYTES = MAGIC_BYTES + 1 + 1 + 4, /* magic, version, kind, length of the body */
+    LENGTH_BYTES = 4,
+    HEADER_BYTES = MAGIC_BYTES + 1 + 1 + LENGTH_BYTES, /* magic, version, kind, length of the body */
     CHECKSUM_BYTES = 8,
+    /* The largest compressed rows, with one byte of escape_marks for each mark that fits into them. */
     BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(BACKUP_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
     BEGIN_MAX_BYTES = 512, /* of a whole BEGIN frame */
     COMPRESSION_LEVEL = 1,
@@ -29,7 +36,8 @@ enum {
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
-/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. */
+/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. The last argument of each
+ * number is its highest valid value. */
 static void head_fields(struct codec *codec, struct backup_head *head)
 {
     codec_bool(codec, &head->is_differential);
@@ -45,6 +53,7 @@ static void head_fields(struct codec *codec, struct backup_head *head)
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
+/* Encodes or decodes the body of an END frame, depending on the direction of the codec. */
 static void counts_fields(struct codec *codec, struct backup_counts *counts)
 {
     CODEC_NUMBERS(codec, &counts->messages, &counts->channels, &counts->hash);
@@ -97,7 +106,8 @@ void backup_writer_free(struct backup_writer *writer)
     free(writer);
 }
 
-/* Appends a header without its length. Returns where the frame starts. */
+/* Appends a header whose length is still 0; end_frame sets it. Returns the offset in `out` at which the frame
+ * starts. */
 static size_t begin_frame(enum backup_frame_kind kind, struct buf *out)
 {
     size_t start = out->len;
@@ -111,7 +121,7 @@ static size_t begin_frame(enum backup_frame_kind kind, struct buf *out)
 /* Finishes the frame that begins at `start`: sets its length, and appends its checksum. */
 static void end_frame(struct backup_writer *writer, enum backup_frame_kind kind, size_t start, struct buf *out)
 {
-    buf_set_le32(out, start + HEADER_BYTES - 4, (uint32_t)(out->len - start - HEADER_BYTES));
+    buf_set_le32(out, start + HEADER_BYTES - LENGTH_BYTES, (uint32_t)(out->len - start - HEADER_BYTES));
     writer->checksum = checksum_of(kind, bytes_of(out->data + start, out->len - start), writer->checksum);
     buf_put_le64(out, writer->checksum);
 }
@@ -124,26 +134,27 @@ void backup_write_begin(struct backup_writer *writer, const struct backup_head *
     end_frame(writer, BACKUP_BEGIN, start, out);
 }
 
-/* Puts a zero byte, which is no kind of frame, after each FRAME_MARK in the body that begins at `start`. A payload can
- * contain the frames of a backup, and backup_skip_damage must not take them for its own. */
+/* Puts a zero byte after each FRAME_MARK in the body that begins at `start`. In a header, the kind follows the mark,
+ * and no kind is zero. This is needed because a message can itself contain the frames of a backup, and
+ * backup_skip_damage must not take them for frames of this file. */
 static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
-    size_t first = end_of_mark(buf_bytes(out), start), done = 0;
-    if (first == 0)
+    size_t first_mark_end = end_of_mark(buf_bytes(out), start), copied = 0;
+    if (first_mark_end == 0)
         return;
 
     /* The body grows, so move aside what follows the first mark, and copy it back with the zeros. */
-    buf_append(&rest, out->data + first, out->len - first);
-    out->len = first;
+    buf_append(&rest, out->data + first_mark_end, out->len - first_mark_end);
+    out->len = first_mark_end;
     buf_put_u8(out, 0);
 
-    for (size_t end; (end = end_of_mark(buf_bytes(&rest), done)) != 0; done = end) {
-        buf_append(out, rest.data + done, end - done);
+    for (size_t end; (end = end_of_mark(buf_bytes(&rest), copied)) != 0; copied = end) {
+        buf_append(out, rest.data + copied, end - copied);
         buf_put_u8(out, 0);
     }
-    if (done < rest.len)
-        buf_append(out, rest.data + done, rest.len - done);
+    if (copied < rest.len)
+        buf_append(out, rest.data + copied, rest.len - copied);
     buf_done(&rest);
 }
 
@@ -220,8 +231,8 @@ bool backup_is_complete(const struct backup_reader *reader)
     return reader->state.slots_done > 0 && reader->state.slots_done == reader->state.head.slot_count;
 }
 
-/* Drops the input that was already returned as frames, extends the input by len bytes, and returns a pointer to
- * them. */
+/* Makes space for len more bytes at the end of reader->input, and returns a pointer to it. First drops the input
+ * that was already returned as frames. */
 static uint8_t *extend_input(struct backup_reader *reader, size_t len)
 {
     assert(reader->accepted <= reader->input.len);
@@ -248,7 +259,7 @@ void backup_discard(struct backup_reader *reader)
 }
 
 /* Returns err, with a text that says where the backup is damaged. */
-static enum err refuse(const struct backup_reader *reader, enum err err, const char *what, struct why *why)
+static enum err damage_error(const struct backup_reader *reader, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "the backup is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
                    reader->state.slots_done, what);
@@ -261,17 +272,17 @@ static bool is_same_backup(const struct backup_head *a, const struct backup_head
            cluster_identity_is_same(&a->cluster, &b->cluster);
 }
 
-/* Checks that a BEGIN frame is for the expected slot and the same cluster, and starts that slot. */
+/* Checks that a BEGIN frame is for the expected slot and the same cluster, and makes that the reader's current slot. */
 static enum err accept_begin(struct backup_reader *reader, struct bytes body, struct why *why)
 {
     struct backup_state *state = &reader->state;
     struct backup_head head = {0};
     struct codec codec = codec_reader(body, NULL);
-    bool is_first = state->head.slot_count == 0;
+    bool is_first = state->head.slot_count == 0; /* no BEGIN frame was accepted before */
 
     head_fields(&codec, &head);
     if (!codec_is_done(&codec))
-        return refuse(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
+        return damage_error(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
 
     /* Slots come in order. A slot that has not ended may begin again, and only a search after damage may skip slots. */
     bool is_in_order = reader->is_skipping ? head.slot >= state->slots_done : head.slot == state->slots_done;
@@ -280,7 +291,7 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
                        state->slots_done);
 
     if (!is_first && !is_same_backup(&head, &state->head))
-        return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of backup", why);
+        return damage_error(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of backup", why);
 
     state->head = head;
     state->slots_done = head.slot;
@@ -289,13 +300,13 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
     return OK;
 }
 
-/* Finishes the current slot, and adds its totals to the reader's state. */
+/* Handles an END frame: decodes the slot's totals into *ret, adds them to the reader's state, and finishes the slot. */
 static enum err accept_end(struct backup_reader *reader, struct bytes body, struct backup_counts *ret, struct why *why)
 {
     struct codec codec = codec_reader(body, NULL);
     counts_fields(&codec, ret);
     if (!codec_is_done(&codec))
-        return refuse(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
+        return damage_error(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
 
     assert(reader->state.slots_done == reader->state.head.slot);
     reader->state.messages += ret->messages;
@@ -317,7 +328,7 @@ static enum err accept_frame(struct backup_reader *reader, uint8_t kind, struct 
 
     bool continues_slot = kind == BACKUP_ROWS || kind == BACKUP_END;
     if (!reader->is_in_slot || !continues_slot)
-        return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
+        return damage_error(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
     return kind == BACKUP_END ? accept_end(reader, body, ret_counts, why) : OK;
 }
 
@@ -341,7 +352,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (!has_magic && reader->state.bytes == 0)
         return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
     if (!has_magic)
-        return refuse(reader, ERR_CORRUPT, "no frame begins here", why);
+        return damage_error(reader, ERR_CORRUPT, "no frame begins here", why);
 
     /* Take the frame apart. If the input does not have all of it yet, the caller must supply more. */
     struct reader in = reader_of(bytes_of(start, left));
@@ -349,7 +360,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     uint8_t version = reader_u8(&in), kind = reader_u8(&in);
     uint32_t body_len = reader_le32(&in);
     if (!in.failed && body_len > BODY_MAX_BYTES)
-        return refuse(reader, ERR_CORRUPT, "a frame is too long", why);
+        return damage_error(reader, ERR_CORRUPT, "a frame is too long", why);
     struct bytes body = reader_bytes(&in, body_len);
     uint64_t checksum = reader_le64(&in);
     if (in.failed)
@@ -357,7 +368,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
 
     /* The checksum comes first, so that a damaged version byte counts as damage, and not as a newer format. */
     if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
-        return refuse(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
+        return damage_error(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
     if (version != VERSION)
         return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
@@ -367,6 +378,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (err != OK)
         return err;
 
+    /* The frame is valid: return it, and move past it. */
     *ret = (struct backup_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
     reader->accepted += ret->encoded.len;
@@ -375,7 +387,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
 }
 
 /* Returns the error for a file that ends before its last slot does. */
-static enum err refuse_cut(const struct backup_reader *reader, struct why *why)
+static enum err truncation_error(const struct backup_reader *reader, struct why *why)
 {
     const struct backup_state *state = &reader->state;
     uint64_t bytes = state->bytes + reader->input.len - reader->accepted;
@@ -385,15 +397,16 @@ static enum err refuse_cut(const struct backup_reader *reader, struct why *why)
                    state->slots_done);
 }
 
-/* Reads more input. *ret_is_end: the file has no more. */
+/* Appends the next bytes of the file to reader->input. *ret_is_end: the file has no more. */
 static enum err read_input(struct backup_reader *reader, int fd, bool *ret_is_end, struct why *why)
 {
-    /* After a jump, the rows of the next slot are probably not needed either. */
+    /* After backup_skip_rows has jumped over the rows of a slot, those of the next slot are probably not needed
+     * either. So read only enough for the END frame and the next BEGIN frame. */
     size_t wanted = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
     reader->has_jumped = false;
 
     ssize_t len = read(fd, extend_input(reader, wanted), wanted);
-    reader->input.len -= wanted - (size_t)MAX(len, 0);
+    reader->input.len -= wanted - (size_t)MAX(len, 0); /* gives back the space that was not filled */
     *ret_is_end = len == 0;
     return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
@@ -408,7 +421,7 @@ enum err backup_read(struct backup_reader *reader, int fd, struct backup_frame *
 
         /* The input has no whole frame yet. */
         if (is_end)
-            return backup_is_complete(reader) ? OK : refuse_cut(reader, why);
+            return backup_is_complete(reader) ? OK : truncation_error(reader, why);
         err = read_input(reader, fd, &is_end, why);
         if (err != OK)
             return err;
@@ -458,13 +471,15 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     if (lseek(fd, end, SEEK_SET) != end)
         return;
 
+    /* Continue at the END frame. Its checksum is seeded with that of the last frame that was skipped. */
     backup_discard(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end - start);
     reader->has_jumped = true;
 }
 
-/* Accepts a valid BEGIN frame, if the input continues with one. */
+/* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls
+ * it at each byte. */
 static bool accept_if_begin(struct backup_reader *reader)
 {
     struct reader in = reader_of(bytes_of(reader->input.data + reader->accepted, reader->input.len - reader->accepted));
@@ -477,6 +492,7 @@ static bool accept_if_begin(struct backup_reader *reader)
     if (kind != BACKUP_BEGIN || body_len > BEGIN_MAX_BYTES)
         return false;
 
+    /* With is_skipping, the frame may be of a later slot than the expected one. */
     reader->is_skipping = true;
     enum err err = backup_next(reader, &frame, NULL);
     reader->is_skipping = false;
@@ -506,19 +522,20 @@ enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *wh
     return OK;
 }
 
-/* Returns the body of a ROWS frame as it was before escape_marks. */
+/* Returns the body of a ROWS frame without the zero byte that the writer has put after each FRAME_MARK
+ * (escape_marks). The result is `body` itself if it has no mark, and otherwise in reader->body. */
 static struct bytes unescape_marks(struct backup_reader *reader, struct bytes body)
 {
-    size_t done = 0;
+    size_t copied = 0;
     buf_clear(&reader->body);
 
     /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
-    for (size_t end; (end = end_of_mark(body, done)) != 0; done = end + 1)
-        buf_append(&reader->body, body.data + done, end - done);
-    if (done == 0)
+    for (size_t end; (end = end_of_mark(body, copied)) != 0; copied = end + 1)
+        buf_append(&reader->body, body.data + copied, end - copied);
+    if (copied == 0)
         return body;
-    if (done < body.len)
-        buf_append(&reader->body, body.data + done, body.len - done);
+    if (copied < body.len)
+        buf_append(&reader->body, body.data + copied, body.len - copied);
     return buf_bytes(&reader->body);
 }
 
@@ -536,7 +553,7 @@ enum err backup_rows(struct backup_reader *reader, const struct backup_frame *fr
         is_decompressed = ZSTD_decompressDCtx(reader->zstd, rows, len, body.data, body.len) == len;
     }
     if (!is_decompressed)
-        return refuse(reader, ERR_CORRUPT, "rows cannot be decompressed", why);
+        return damage_error(reader, ERR_CORRUPT, "rows cannot be decompressed", why);
 
     *ret = buf_bytes(&reader->rows);
     return OK;
