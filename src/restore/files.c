@@ -3,7 +3,11 @@
  *
  * The result is built in the subdirectory STORE_UNFINISHED of the data directory, and then moved up. The data
  * directory itself is never renamed, so it can be the root of a volume. A node refuses to start while that
- * subdirectory exists. */
+ * subdirectory exists.
+ *
+ * Terms: A source is a backup file or the data directory of a stopped node. A folder of backups is a directory with
+ * files named *.full and *.diff. The scratch store is a temporary one, in which the Raft log of a source is applied.
+ * A site (struct site) is the data directory that the restore creates. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -81,7 +85,7 @@ static enum err check_unused(const char *dir, struct why *why)
  * as missing or damaged. */
 static enum err open_directory(const char *dir, struct store **ret, struct why *why)
 {
-    static const char *const parts[] = {"db", "log", "promise"};
+    static const char *const parts[] = {"db", "log", "promise"}; /* the files and folders of a store */
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(parts); i++) {
         char *path = path_in(dir, parts[i]);
@@ -97,7 +101,7 @@ static enum err open_directory(const char *dir, struct store **ret, struct why *
     store_options_init(&options);
     options.dir = dir;
     options.read_only = true;
-    options.accept_short_log = true;
+    options.accept_short_log = true; /* a Raft log that has lost entries is still of use */
 
     err = store_open(&options, ret, why);
     if (err != OK)
@@ -155,7 +159,7 @@ static void warn_left_out(const struct restore_sources *sources, const char *pat
     buf_done(&text);
 }
 
-/* Checks that a file has the beginning of at least one slot, and rewinds it. */
+/* Checks that a file is a regular one with a valid BEGIN frame of at least one slot, and rewinds it. */
 static enum err check_usable(int fd, struct why *why)
 {
     struct stat status;
@@ -166,9 +170,10 @@ static enum err check_usable(int fd, struct why *why)
     struct backup_frame frame;
     enum err err = backup_read(reader, fd, &frame, why);
     if (is_damage(err)) {
-        enum err skipped = backup_skip_damage(reader, fd, NULL);
+        /* The beginning is damaged. The reader has a head only if it finds a later BEGIN frame. */
+        enum err skip_err = backup_skip_damage(reader, fd, NULL);
         bool has_later_slot = backup_reader_state(reader)->head.slot_count > 0;
-        if (skipped == OK && has_later_slot)
+        if (skip_err == OK && has_later_slot)
             err = OK;
     }
     backup_reader_free(reader);
@@ -179,7 +184,7 @@ static enum err check_usable(int fd, struct why *why)
 }
 
 /* Whether a source is the same file as fd, under this or another name. */
-static bool has_file(const struct restore_sources *sources, int fd)
+static bool is_already_source(const struct restore_sources *sources, int fd)
 {
     struct stat file, other;
     if (fstat(fd, &file) != 0)
@@ -194,8 +199,9 @@ static bool has_file(const struct restore_sources *sources, int fd)
     return false;
 }
 
-/* Adds a backup of a folder. An unusable file does not tell its age, so only its name can show that it is an old one.
- * *has_later: a usable file of the same kind has a later name. */
+/* Adds a backup that was found in a folder. An unusable file does not tell its age, so only its name can show that
+ * it is an old one. It is left out with a warning if *has_later is set, and is an error otherwise. *has_later says
+ * that a usable file of the same kind has a later name; this function sets it if the file is usable. */
 static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_later, struct why *why)
 {
     struct why fault = {0};
@@ -204,7 +210,7 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     *has_later |= err == OK;
 
     /* A file that is a source already, perhaps under another name, is not added twice. */
-    if (err == OK && !has_file(sources, fd)) {
+    if (err == OK && !is_already_source(sources, fd)) {
         char *name = alloc_string(path);
         return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
     }
@@ -219,18 +225,19 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     return OK;
 }
 
-/* Adds the backups of a folder, the last name first. is_data_dir: the other files belong to a node. */
+/* Adds the backups among the sorted `names` of a folder, the last name first, and warns of unexpected files.
+ * is_data_dir: the folder is also a node's data directory, so other files are expected. */
 static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
                             bool is_data_dir, struct why *why)
 {
-    bool has_full = false, has_differential = false;
+    bool has_later_full = false, has_later_differential = false;
     enum err err = OK;
     for (size_t i = names->count; err == OK && i-- > 0;) {
         const char *name = names->items[i];
         char *path = path_in(dir, name);
         bool is_expected = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
         if (is_backup_name(name)) {
-            bool *has_later = has_suffix(name, ".full") ? &has_full : &has_differential;
+            bool *has_later = has_suffix(name, ".full") ? &has_later_full : &has_later_differential;
             err = add_backup(sources, path, has_later, why);
         } else if (!is_expected) {
             warn_left_out(sources, path, "its name does not end in .full or .diff");
@@ -318,8 +325,9 @@ static char *parent_of(const char *path)
     return alloc_string_len(path, (size_t)(slash - path));
 }
 
-/* Finds the nearest existing directory of the path site->dir, and sets site->created and site->owner. */
-static enum err find_parent(struct site *site, struct why *why)
+/* Walks up the path site->dir to the first directory that exists, and stores its status in site->owner. Sets
+ * site->created to the topmost missing directory, which the restore will create; it stays NULL if site->dir exists. */
+static enum err find_existing_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);
     for (;;) {
@@ -358,12 +366,14 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     return err == OK ? store_open(&options, ret, why) : err;
 }
 
+/* The callback restore_stores.open: creates the scratch store. arg is the site. */
 static enum err open_scratch(void *arg, struct store **ret, struct why *why)
 {
     const struct site *site = arg;
     return create_store(site, site->scratch, ret, why);
 }
 
+/* The callback restore_stores.close: closes the scratch store, and removes its files. */
 static enum err close_scratch(void *arg, struct store *store, struct why *why)
 {
     const struct site *site = arg;
@@ -373,7 +383,7 @@ static enum err close_scratch(void *arg, struct store *store, struct why *why)
 
 /* Changes the owner of a file, or of a directory and all its content, to site->owner. Does not follow symbolic
  * links. */
-static enum err give_away(const struct site *site, const char *path, struct why *why)
+static enum err change_owner(const struct site *site, const char *path, struct why *why)
 {
     struct stat status;
     struct file_names names = {0};
@@ -383,7 +393,7 @@ static enum err give_away(const struct site *site, const char *path, struct why 
     enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
     for (size_t i = 0; err == OK && i < names.count; i++) {
         char *inner = path_in(path, names.items[i]);
-        err = give_away(site, inner, why);
+        err = change_owner(site, inner, why);
         free(inner);
     }
     file_names_done(&names);
@@ -393,7 +403,8 @@ static enum err give_away(const struct site *site, const char *path, struct why 
     return err;
 }
 
-/* Moves everything from `unfinished` to the data directory. After a failure it removes what it has moved. */
+/* Moves everything from the subdirectory site->unfinished to the data directory. After a failure it removes what it
+ * has moved. */
 static enum err move_up(const struct site *site, struct why *why)
 {
     struct file_names names = {0};
@@ -427,7 +438,7 @@ static enum err move_up(const struct site *site, struct why *why)
 }
 
 /* Builds the new store in site->unfinished, and moves it into the data directory. Removes it after an error. */
-static enum err build(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
+static enum err build_data_dir(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
 {
     struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
 
@@ -440,7 +451,7 @@ static enum err build(struct restore *restore, struct site *site, struct restore
 
     /* A restore that runs as root must leave files that the node's own user can open. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
-        err = give_away(site, site->created != NULL ? site->created : site->unfinished, why);
+        err = change_owner(site, site->created != NULL ? site->created : site->unfinished, why);
     if (err == OK)
         err = move_up(site, why);
 
@@ -449,10 +460,12 @@ static enum err build(struct restore *restore, struct site *site, struct restore
     return err;
 }
 
-/* Removes the empty directories from site->dir up to site->created. */
+/* After a failed restore: removes the directories that it has created, from site->dir up to site->created. */
 static void remove_created(const struct site *site)
 {
     char *path = alloc_string(site->dir);
+
+    /* Cut the last part off the path in each round, for as long as the path still includes site->created. */
     for (char *end = path + strlen(path); end != NULL && (size_t)(end - path) >= strlen(site->created);
          end = strrchr(path, '/')) {
         *end = '\0';
@@ -476,11 +489,12 @@ static enum err lock_dir(const char *dir, int *ret_fd, struct why *why)
 enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
-    struct site site = {restore_plan(restore), target, dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
+    struct site site = {
+        .plan = restore_plan(restore), .target = target, .dir = dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
     int fd = -1;
     site.scratch = path_in(site.unfinished, "scratch");
 
-    enum err err = find_parent(&site, why);
+    enum err err = find_existing_parent(&site, why);
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
 
@@ -491,7 +505,7 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (err == OK)
         err = restore_check_dir(dir, why);
     if (err == OK)
-        err = build(restore, &site, ret, why);
+        err = build_data_dir(restore, &site, ret, why);
 
     /* After ERR_LOCKED, the directories are in use by the other restore. */
     if (err != OK && err != ERR_LOCKED && site.created != NULL)

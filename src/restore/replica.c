@@ -2,7 +2,13 @@
 /* Reads the replica of a slot in the data directory of a stopped node, as if it were a backup.
  *
  * The rows on disk can be older than the Raft log, and the directory must not change. So the rows are copied to
- * a scratch store, and the log is applied there. */
+ * a scratch store, and the log is applied there.
+ *
+ * Terms: A replica is a node's copy of one slot (shard). A slot value is a small row about the whole slot. An
+ * install copies a slot from one node to another: a msg_source reads its rows in chunks, and a msg_sink writes them.
+ * A marker row shows that an install has begun and not ended, or that the replica was removed. A replica is
+ * quarantined if its node has found wrong rows in it. The promise file records what the node has acknowledged. A
+ * struct msg is the state machine, which applies log entries to the rows. */
 #include "restore/replica.h"
 
 #include "msg/install.h"
@@ -10,28 +16,28 @@
 
 /* ---- what the replica has -------------------------------------------------------------------------- */
 
-/* Sets *ret to whether the slot has this value. */
-static enum err has_mark(struct store *store, uint32_t slot, enum store_slot_key key, struct store_value *value,
-                         bool *ret)
+/* Sets *ret to whether the slot has the slot value `key`. `value` provides the memory for the read. */
+static enum err has_slot_value(struct store *store, uint32_t slot, enum store_slot_key key, struct store_value *value,
+                               bool *ret)
 {
     struct bytes bytes;
-    enum err err = store_get_slot_value(store, NULL, slot, key, value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, key, value, &bytes);
     *ret = err == OK;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Reads the marker of an unfinished install. *ret stays as it is if there is none. */
+/* Reads the marker of an unfinished install or of a removed replica. *ret stays as it is if there is none. */
 static enum err read_marker(struct store *store, uint32_t slot, struct store_value *value, struct marker *ret)
 {
     struct bytes bytes;
-    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_INSTALLING, value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_INSTALLING, value, &bytes);
     if (err == OK)
         return marker_decode(bytes, ret, NULL);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Reads the log after replica->last up to the index `end`, and advances replica->last. It also advances
- * replica->committed, up to the index `commit`. Stops at the first unreadable entry. */
+/* Reads the Raft log after replica->last up to the index `end`, and advances replica->last. It also advances
+ * replica->committed, up to the index `commit`. Stops at the first missing or unreadable entry. */
 static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
 {
     struct store_iter *iter = store_iter_entries(store, replica->slot, replica->last.index + 1, end);
@@ -61,9 +67,10 @@ static bool has_lost_entries(struct store *store, const struct replica *replica)
     return store_promise(store) != NULL && store_check_promise(store, replica->slot, NULL) != OK;
 }
 
-/* Fills in the log positions of *replica. Leaves *ret unchanged if the replica is absent. */
-static enum err survey(struct store *store, struct replica *replica, struct store_value *value,
-                       enum replica_condition *ret)
+/* Fills in the Raft log positions and the time of *replica, and sets *ret to its condition. Leaves *ret unchanged if
+ * the replica is absent. `value` provides the memory for reads. */
+static enum err read_positions(struct store *store, struct replica *replica, struct store_value *value,
+                               enum replica_condition *ret)
 {
     uint32_t slot = replica->slot;
     struct row_applied applied;
@@ -74,7 +81,7 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
 
     enum err err = store_get_hard_state(store, slot, &hard);
     if (err == OK || err == ERR_NOT_FOUND)
-        err = store_get_applied(store, NULL, slot, &applied);
+        err = store_get_applied(store, /* snapshot */ NULL, slot, &applied);
     if (err == OK)
         err = store_get_current(store, slot, &current);
     if (err == OK)
@@ -84,7 +91,9 @@ static enum err survey(struct store *store, struct replica *replica, struct stor
     if (err != OK || marker_is_removed(&marker))
         return err;
 
-    /* Follow the log as far as it can be read: from the applied position, or from its beginning if that is later. */
+    /* Follow the log as far as it can be read: from the applied position, or from the log's base (the position
+     * before its first entry) if that is later. Entries are known to be committed up to the stored commit index, and
+     * up to the index at which the node last recorded that it was current. */
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
@@ -120,10 +129,10 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     *ret = (struct replica){.slot = slot};
     store_value_init(&value);
 
-    enum err err = survey(source->store, ret, &value, &condition);
+    enum err err = read_positions(source->store, ret, &value, &condition);
     bool is_usable = condition == REPLICA_WHOLE || condition == REPLICA_LACKS_ROWS;
     if (err == OK && is_usable)
-        err = has_mark(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
+        err = has_slot_value(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK) {
         /* The log position is unknown, so the replica may have been the newest source. */
@@ -151,7 +160,7 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
 /* ---- its rows -------------------------------------------------------------------------------------- */
 
 /* Returns a new state machine over the rows of `store`. The caller frees it. */
-static struct msg *msg_of(struct store *store)
+static struct msg *new_state_machine(struct store *store)
 {
     return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
 }
@@ -161,7 +170,7 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
                           struct backup_counts *ret_counts, struct why *why)
 {
     struct msg_backup *backup = NULL;
-    enum err err = msg_backup_open(msg, slot, 0, &backup, why);
+    enum err err = msg_backup_open(msg, slot, /* since */ 0, &backup, why);
     assert_in_tests(err != OK || msg_backup_info(backup)->applied.index == through);
 
     for (bool is_last = false; err == OK && !is_last;) {
@@ -177,8 +186,9 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
     return err;
 }
 
-/* Copies all rows of a slot from source to sink, in the chunks that a full install sends between nodes. */
-static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
+/* Copies all rows of a slot from source to sink, in the chunks that a full install sends between nodes. Sets
+ * *ret_end to the digest and the counts that msg_sink_finish needs. */
+static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {
     struct buf cursor = BUF_INIT;
@@ -186,9 +196,11 @@ static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, st
     enum err err = OK;
     msg_sink_info(sink, &info);
 
+    /* As in an install, the sink says where to continue: info has its cursor, and the number of the next chunk. */
     for (bool is_last = false; err == OK && !is_last; msg_sink_info(sink, &info)) {
         struct chunk_out chunk = {0};
-        err = msg_source_next(source, info.cursor, 0, 0, &chunk, &cursor, &is_last, why);
+        err = msg_source_next(source, info.cursor, /* max_rows: default */ 0, /* max_bytes: default */ 0, &chunk,
+                              &cursor, &is_last, why);
         const struct chunk_rows rows = {info.next_number, buf_bytes(&cursor), chunk.head.rows.count,
                                         .rows = buf_bytes(&chunk.rows)};
         if (err == OK)
@@ -201,7 +213,8 @@ static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, st
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
 }
 
-/* Copies the replica's rows into the scratch store, as a full install would. `to` is the state machine of `store`. */
+/* Copies the replica's rows into the scratch store `store`, as a full install would. `from` is the state machine of
+ * the data directory, and `to` that of `store`. */
 static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *store,
                           struct why *why)
 {
@@ -214,18 +227,18 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
 
     enum err err = msg_source_open(from, replica->slot, &source, why);
     if (err == OK)
-        err = msg_source_start(source, MSG_INSTALL_FULL, 0, why);
+        err = msg_source_start(source, MSG_INSTALL_FULL, /* base */ 0, why);
     if (err == OK)
         err = msg_sink_begin(to, &options, batch, &sink, why);
     if (err == OK)
-        err = store_write(store, batch, false, why);
+        err = store_write(store, batch, /* sync */ false, why);
 
     if (err == OK)
-        err = pass_chunks(source, sink, &end, why);
+        err = copy_chunks(source, sink, &end, why);
     if (err == OK)
         err = msg_sink_finish(sink, &end, batch, why);
     if (err == OK)
-        err = store_write(store, batch, false, why);
+        err = store_write(store, batch, /* sync */ false, why);
 
     msg_sink_free(sink);
     msg_source_close(source);
@@ -233,7 +246,8 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
     return err;
 }
 
-/* Applies the replica's log entries after its applied position, up to index `through`, to the state machine msg. */
+/* Applies the replica's Raft log entries after its applied position, up to index `through`, to the state machine
+ * msg. */
 static enum err apply_log(const struct replica *replica, uint64_t through, struct msg *msg, struct why *why)
 {
     uint32_t slot = replica->slot;
@@ -242,26 +256,27 @@ static enum err apply_log(const struct replica *replica, uint64_t through, struc
     while (err == OK && store_iter_next(iter)) {
         const struct raftlog_entry *entry = store_iter_entry(iter);
         if (entry->kind == RAFT_ENTRY_DATA)
-            err = msg_apply(msg, slot, entry->index, entry->term, entry->payload, NULL, why);
-        else
+            err = msg_apply(msg, slot, entry->index, entry->term, entry->payload, /* ret_result */ NULL, why);
+        else /* an entry of Raft itself only advances the applied position */
             err = msg_apply_nothing(msg, slot, entry->index, entry->term, why);
     }
 
-    enum err done = store_iter_done(iter);
-    if (err == OK && done != OK)
-        return why_set(why, done, "cannot read the log of slot %u: %s", slot, err_sentence(done));
+    enum err iter_err = store_iter_done(iter);
+    if (err == OK && iter_err != OK)
+        return why_set(why, iter_err, "cannot read the log of slot %u: %s", slot, err_sentence(iter_err));
     return err == OK ? msg_apply_flush(msg, why) : err;
 }
 
-/* Copies the replica's rows from `own` to the scratch store, applies the log there up to `through`, and calls `take`
- * with the resulting rows. */
-static enum err pass_applied(const struct replica *replica, struct msg *own, uint64_t through, struct store *scratch,
-                             rows_taker *take, void *arg, struct backup_counts *ret_counts, struct why *why)
+/* Copies the replica's rows to the scratch store, applies the Raft log there up to `through`, and calls `take` with
+ * the resulting rows. source_msg: the state machine of the data directory. */
+static enum err apply_and_pass_rows(const struct replica *replica, struct msg *source_msg, uint64_t through,
+                                    struct store *scratch, rows_taker *take, void *arg,
+                                    struct backup_counts *ret_counts, struct why *why)
 {
-    struct msg *msg = msg_of(scratch);
+    struct msg *msg = new_state_machine(scratch);
 
     /* If nothing was applied yet, there are no rows to copy. */
-    enum err err = replica->applied.index == 0 ? OK : copy_rows(replica, own, msg, scratch, why);
+    enum err err = replica->applied.index == 0 ? OK : copy_rows(replica, source_msg, msg, scratch, why);
     if (err == OK)
         err = apply_log(replica, through, msg, why);
     if (err == OK)
@@ -276,22 +291,22 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
     assert(through >= replica->applied.index);
     assert(through <= replica->last.index);
 
-    struct msg *own = msg_of(replica->source->store);
+    struct msg *source_msg = new_state_machine(replica->source->store);
     enum err err;
 
     /* The scratch store is needed only if there are entries to apply. */
     if (through == replica->applied.index) {
-        err = pass_rows(own, replica->slot, through, take, arg, ret_counts, why);
+        err = pass_rows(source_msg, replica->slot, through, take, arg, ret_counts, why);
     } else {
         struct store *store = NULL;
         err = scratch->open(scratch->arg, &store, why);
         if (err == OK) {
-            err = pass_applied(replica, own, through, store, take, arg, ret_counts, why);
-            enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
-            err = err == OK ? closed : err;
+            err = apply_and_pass_rows(replica, source_msg, through, store, take, arg, ret_counts, why);
+            enum err close_err = scratch->close(scratch->arg, store, err == OK ? why : NULL);
+            err = err == OK ? close_err : err;
         }
     }
 
-    msg_free(own);
+    msg_free(source_msg);
     return err;
 }

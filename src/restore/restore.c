@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the plan of a restore, and turns the slots that slot.c writes into a new cluster. */
+/* Makes the plan of a restore, and turns the slots that slot.c writes into a new cluster.
+ *
+ * Terms: A source is a backup file or the data directory of a stopped node. The plan says, before anything is
+ * written, which cluster the sources are from, which slots they lack, and how recent they are. A replica is the copy
+ * of one slot (shard) in a data directory. For each slot, the newest usable source decides which messages exist; the
+ * slot is outdated if a newer source was damaged. known_ms is the time before which a source has every acknowledged
+ * write. The digest is a hash of all rows of a slot. An undo is a restore that takes back deletes. To purge is to
+ * remove the bytes of removed rows from the store's files. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,8 +49,8 @@ void warn_of_slot(struct restore *restore, const struct restore_source *source, 
 
 /* Checks that this build can read a source, and that the source is from the same cluster as the first one. The first
  * source sets the cluster of the plan. */
-static enum err take_cluster(struct restore *restore, const struct restore_source *source,
-                             const struct backup_head *head, struct why *why)
+static enum err check_source_cluster(struct restore *restore, const struct restore_source *source,
+                                     const struct backup_head *head, struct why *why)
 {
     struct restore_plan *plan = &restore->plan;
     enum err err = backup_check_level(head, restore->options.feature_level, why);
@@ -82,20 +89,23 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
         err = backup_skip_damage(file->reader, source->fd, why);
     }
 
-    /* A file without any valid BEGIN frame cannot be used. */
+    /* A file without any valid BEGIN frame cannot be used. The reader's head is then still zero. */
     if (err == OK && file->state->head.slot_count == 0)
         return why_set(why, file->damage.err, "%s", file->damage.text);
 
     restore->has_full_backup |= !file->state->head.is_differential;
-    return err == OK ? take_cluster(restore, source, &file->state->head, why) : err;
+    return err == OK ? check_source_cluster(restore, source, &file->state->head, why) : err;
 }
 
-/* Reads the feature level from the member table. A cluster that never changed its table has none stored. */
+/* Reads the cluster's feature level, the version of the formats that it may use, from the member table of a data
+ * directory. A cluster that never changed its table has none stored; *ret then stays as it is. `value` provides the
+ * memory for the read. */
 static enum err read_feature_level(struct store *store, struct store_value *value, uint32_t *ret, struct why *why)
 {
     struct bytes bytes = BYTES_NONE;
     struct members table = {0};
-    enum err err = store_get_slot_value(store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, value, &bytes);
+    enum err err =
+        store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_KNOWN_MEMBERS, value, &bytes);
     if (err == ERR_NOT_FOUND)
         return OK;
 
@@ -115,7 +125,8 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
 {
     const struct store_identity *identity = store_identity(source->store);
 
-    /* Describe the directory in the form of a backup's head, so that take_cluster checks both kinds of sources. */
+    /* Describe the directory as the BEGIN frame of a backup would, so that one function checks both kinds of
+     * sources. */
     struct backup_head head = {.slot_count = identity->slot_count};
     struct members founders = {0};
     struct store_value value;
@@ -123,7 +134,8 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
     memcpy(head.cluster_id, identity->cluster_id, sizeof(head.cluster_id));
 
     store_value_init(&value);
-    enum err err = store_get_slot_value(source->store, NULL, 0, STORE_SLOT_CLUSTER, &value, &row);
+    enum err err =
+        store_get_slot_value(source->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_CLUSTER, &value, &row);
     if (err == OK)
         err = cluster_identity_decode_row(row, &head.cluster, &founders, why);
     else if (err == ERR_NOT_FOUND)
@@ -135,17 +147,18 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
 
     members_done(&founders);
     store_value_done(&value);
-    return err == OK ? take_cluster(restore, source, &head, why) : err;
+    return err == OK ? check_source_cluster(restore, source, &head, why) : err;
 }
 
-/* Names the sources of each cluster, in one warning for each, so that the operator can separate them. */
+/* When the sources are from several clusters: lists the sources of each cluster in one warning, so that the operator
+ * can separate them. */
 static void warn_of_clusters(const struct restore *restore)
 {
     const struct restore_options *options = &restore->options;
-    bool is_named[RESTORE_SOURCES_MAX] = {false};
+    bool is_listed[RESTORE_SOURCES_MAX] = {false};
     for (uint32_t first = 0; options->on_warning != NULL && first < options->sources_count; first++) {
         const struct cluster_identity *cluster = &restore->clusters[first];
-        if (is_named[first] || cluster->began_ms == 0) /* 0: a node that has never joined a cluster */
+        if (is_listed[first] || cluster->began_ms == 0) /* 0: a node that has never joined a cluster */
             continue;
 
         struct buf text = BUF_INIT;
@@ -153,7 +166,7 @@ static void warn_of_clusters(const struct restore *restore)
         for (uint32_t i = first; i < options->sources_count; i++) {
             if (!cluster_identity_is_same(&restore->clusters[i], cluster))
                 continue;
-            is_named[i] = true;
+            is_listed[i] = true;
             buf_printf(&text, "\n  %s", options->sources[i].name);
         }
         options->on_warning(buf_string(&text), options->arg);
@@ -161,7 +174,8 @@ static void warn_of_clusters(const struct restore *restore)
     }
 }
 
-/* Begins to read each source. It continues after a source of another cluster, to learn the clusters of all. */
+/* Begins to read each source, and checks its cluster. After a source of another cluster it continues, so that the
+ * warnings can list the clusters of all sources, and then returns the last such error. */
 static enum err begin_sources(struct restore *restore, struct why *why)
 {
     enum err ret = OK;
@@ -176,6 +190,7 @@ static enum err begin_sources(struct restore *restore, struct why *why)
         if (err == OK)
             continue;
 
+        /* Copy the error to `why`, with the name of the source in front. */
         ret = blame(source, why_set(why, err, "%s", fault.text), why);
         if (err != ERR_WRONG_IDENTITY)
             return ret;
@@ -186,8 +201,8 @@ static enum err begin_sources(struct restore *restore, struct why *why)
     return ret;
 }
 
-/* Orders replicas for qsort: the most up-to-date log first, then the latest known_ms. */
-static int newest_first(const void *a, const void *b)
+/* Orders replicas for qsort: the most up-to-date Raft log first, then the latest known_ms. */
+static int compare_newest_first(const void *a, const void *b)
 {
     const struct replica *x = a, *y = b;
     if (pos_is_newer(x->last, y->last))
@@ -204,8 +219,8 @@ static enum err ignore_rows(void *restore, struct bytes rows, struct why *why)
     return report_progress(restore, why);
 }
 
-/* Notes that a replica had entries up to `last`, which the restore cannot use. If an older source then decides, the
- * report lists the slot as outdated. */
+/* Notes that a replica of the current slot had Raft log entries up to `last`, which the restore cannot use. If an
+ * older source then decides, the report lists the slot as outdated. */
 static void note_damaged(struct restore *restore, struct raft_pos last)
 {
     if (pos_is_newer(last, restore->damaged[restore->slot]))
@@ -220,8 +235,8 @@ static void skip_replica(struct restore *restore, const struct restore_source *s
     note_damaged(restore, last);
 }
 
-/* Chooses the newest replica of the current slot whose rows match their digest. A damaged replica is skipped, so that
- * the other slots of its directory can still be used. */
+/* Sets restore->replicas[restore->slot] to the newest replica of that slot whose rows match their digest, if there
+ * is one. A damaged replica causes only a warning, so that the other slots of its directory can still be used. */
 static enum err choose_replica(struct restore *restore, struct why *why)
 {
     struct replica found[RESTORE_SOURCES_MAX];
@@ -249,10 +264,11 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     }
 
     /* Take the newest one whose rows can be read and match their digest. */
-    qsort(found, count, sizeof(*found), newest_first);
+    qsort(found, count, sizeof(*found), compare_newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         struct backup_counts counts;
-        enum err err = replica_read(replica, replica->applied.index, NULL, ignore_rows, restore, &counts, &fault);
+        enum err err =
+            replica_read(replica, replica->applied.index, /* scratch */ NULL, ignore_rows, restore, &counts, &fault);
         if (err == ERR_INTERRUPTED)
             return why_set(why, err, "%s", fault.text);
         if (err != OK) {
@@ -269,9 +285,9 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     return OK;
 }
 
-/* Completes the plan. A file covers every slot up to the time at which it began. The data directories cover only up to
- * the time of their most outdated slot. */
-static void plan_slots(struct restore *restore)
+/* Completes the plan with the slots that are missing, and with known_ms. A file covers every slot up to the time at
+ * which the backup began. The data directories cover only up to the time of their least recent slot. */
+static void complete_plan(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
     uint64_t replicas_ms = UINT64_MAX;
@@ -279,7 +295,10 @@ static void plan_slots(struct restore *restore)
         bool has_replica = restore->replicas[slot].source != NULL;
         if (!has_replica && !restore->has_full_backup)
             ranges_add(&plan->missing, slot, slot);
-        if (has_replica || restore->files_count > 0) /* a differential backup also puts messages into a missing slot */
+
+        /* A slot without a replica has known_ms 0, so the directories then promise no time at all. If there are no
+         * files either, that slot stays empty, and does not count. */
+        if (has_replica || restore->files_count > 0)
             replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
     }
 
@@ -311,7 +330,7 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
         return err;
     }
 
-    plan_slots(restore);
+    complete_plan(restore);
     *ret = restore;
     return OK;
 }
@@ -351,14 +370,14 @@ void restore_report_done(struct restore_report *report)
 /* ---- the new cluster ------------------------------------------------------------------------------- */
 
 /* A callback for msg_recompute_paced that reports progress. Returns false if the restore is to stop. */
-static bool continues_check(uint64_t bytes_read, void *restore)
+static bool on_check_progress(uint64_t bytes_read, void *restore)
 {
     (void)bytes_read;
     return report_progress(restore, NULL) == OK;
 }
 
 /* Returns the error for a restored slot whose check has found a fault, or OK. */
-static enum err judge_check(uint32_t slot, const struct msg_check *found, struct why *why)
+static enum err error_of_check(uint32_t slot, const struct msg_check *found, struct why *why)
 {
     if (found->is_consistent && hash128_is_equal(found->stored, found->recomputed))
         return OK;
@@ -377,24 +396,25 @@ static enum err check_slots(struct restore *restore, struct store *store, struct
 
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         struct msg_check found;
-        err = msg_recompute_paced(msg, restore->slot, NULL, continues_check, restore, &found, why);
+        err = msg_recompute_paced(msg, restore->slot, /* snapshot */ NULL, on_check_progress, restore, &found, why);
         if (err == ERR_INTERRUPTED)
             why_set(why, err, "the restore was interrupted");
         if (err == OK)
-            err = judge_check(restore->slot, &found, why);
+            err = error_of_check(restore->slot, &found, why);
     }
 
     msg_free(msg);
     return err;
 }
 
-/* Removes the bytes of discarded rows from the store's files, and waits until they are gone. */
-static enum err purge(struct store *store, struct store_purge *slots, struct why *why)
+/* Removes the bytes of discarded rows of these slots from the store's files, and waits until they are gone. */
+static enum err purge_and_wait(struct store *store, struct store_purge *slots, struct why *why)
 {
     const char *kept_by = NULL;
     enum err err = slots->ranges_count == 0 ? OK : store_purge(store, slots, &kept_by, why);
 
-    /* RocksDB removes old files in the background, so the first call may not be enough. */
+    /* kept_by says what still keeps such bytes, and is NULL once they are gone. RocksDB removes old files in the
+     * background, so the first call may not be enough. */
     while (err == OK && kept_by != NULL) {
         (void)usleep(PURGE_PAUSE_MS * 1000);
         err = store_purge(store, slots, &kept_by, why);
@@ -402,10 +422,8 @@ static enum err purge(struct store *store, struct store_purge *slots, struct why
     return err;
 }
 
-/* Makes the node the only voter of each slot, with an empty log after the applied position. Also stores the identity
- * of the old cluster, which tells the node to add the other nodes as they appear (node/members/grow.c), and the
- * mark that makes it yield to the old cluster (node/members/restored.c). */
-static enum err start_new_cluster(const struct restore *restore, struct store *store,
+/* Writes the rows that make the restored store a cluster of one node, and syncs them. */
+static enum err write_new_cluster(const struct restore *restore, struct store *store,
                                   const struct restore_target *target, struct why *why)
 {
     const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
@@ -413,14 +431,19 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
 
+    /* Slot 0 has the rows about the whole cluster. CLUSTER is the new identity. PREDECESSOR, the old one, tells the
+     * node to add the other nodes as they appear (node/members/grow.c). UNUSED makes it exit if it finds the old
+     * cluster running (node/members/restored.c). */
     wire_config_encode(&config, &alone);
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
-    store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
-    store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
-    store_put_slot_value(batch, 0, STORE_SLOT_UNUSED, bytes_of_string("1"));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_UNUSED, bytes_of_string("1"));
 
+    /* The node becomes the only voter of each slot, with an empty Raft log after the applied position. RESTORED
+     * keeps the slot from serving reads until it has deleted the messages that have expired in the meantime. */
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
@@ -431,7 +454,7 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
         store_put_slot_value(batch, slot, STORE_SLOT_RESTORED, bytes_of_string("1"));
     }
 
-    enum err err = store_write(store, batch, true, why);
+    enum err err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);
     buf_done(&config);
     buf_done(&new_identity);
@@ -441,7 +464,8 @@ static enum err start_new_cluster(const struct restore *restore, struct store *s
 
 /* ---- the undo -------------------------------------------------------------------------------------- */
 
-/* Checks that each delete of options.undo has a slot. The merge of that slot checks the rest. */
+/* Checks that the id of each delete in options.undo names a slot that exists. The rest of the id is checked when
+ * that slot is written. */
 static enum err check_undo_slots(const struct restore *restore, struct why *why)
 {
     const struct msg_undo *undo = restore->options.undo;
@@ -461,7 +485,8 @@ static bool deletes_any_of(const struct command *command, struct range seqs)
     return false;
 }
 
-/* Finds the channels in which retention would at once delete what the undo has brought back. */
+/* Sets `expires` in the report for each channel in which retention would at once delete messages that the undo has
+ * brought back. It only computes the DELETE commands that retention would make now, and applies none. */
 static enum err find_expiring(const struct fill *fill, struct why *why)
 {
     struct restore_report *report = fill->report;
@@ -474,8 +499,10 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
     for (uint32_t i = 0; err == OK && i < report->returned_to_count; i++) {
         struct restore_returned *returned = &report->returned_to[i];
         const struct msg_due due = {.channel = returned->channel};
-        const struct msg_expired_query query = {channel_slot(due.channel, slot_count), fill->target->cluster.began_ms,
-                                                .channels = &due, .count = 1};
+        const struct msg_expired_query query = {.slot = channel_slot(due.channel, slot_count),
+                                                .now_ms = fill->target->cluster.began_ms,
+                                                .channels = &due,
+                                                .count = 1};
 
         struct msg_expired expired;
         err = msg_find_expired(msg, &query, &arena, &expired, why);
@@ -491,7 +518,8 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
 
 /* ---- all slots ------------------------------------------------------------------------------------- */
 
-/* Returns the time of the report if no slot is complete: the earliest one of the slots that have a source. */
+/* Returns report->known_ms for the case that every slot is empty or outdated: the earliest time of the outdated
+ * slots, or the beginning of the old cluster if all slots are empty. */
 static uint64_t time_of_outdated(const struct restore *restore, const struct restore_report *report)
 {
     if (report->outdated_count == 0)
@@ -514,6 +542,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     uint64_t *known_ms = alloc_array(restore->plan.slot_count, sizeof(*known_ms));
     enum err err = check_undo_slots(restore, why);
 
+    /* Write the slots. Each one that is neither empty nor outdated lowers ret->known_ms to its own time. */
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
@@ -530,6 +559,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK)
         err = msg_spread(stores->result, known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
+    /* Complete the report, and let the caller accept or refuse its losses. */
     if (err == OK && ret->returned_to_count > 0)
         err = find_expiring(&fill, why);
     if (err == OK && options->on_report != NULL)
@@ -537,12 +567,13 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK && options->undo != NULL && ret->returned == 0)
         err = why_set(why, ERR_NOT_FOUND, "the undo brings no message back");
 
+    /* Make the result a cluster, remove the bytes of discarded rows from its files, and verify it. */
     if (err == OK)
-        err = start_new_cluster(restore, stores->result, target, why);
+        err = write_new_cluster(restore, stores->result, target, why);
     if (err == OK)
         err = store_flush(stores->result, why);
     if (err == OK)
-        err = purge(stores->result, &fill.discarded, why);
+        err = purge_and_wait(stores->result, &fill.discarded, why);
     if (err == OK)
         err = check_slots(restore, stores->result, why);
 

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/restore: the state that its files share. Not thread-safe. */
+/* Private header of src/restore: the state that its files share. Not thread-safe.
+ *
+ * A source is a backup file or a data directory. "Damage" is an error that costs only one slot of one source. */
 #ifndef RESTORE_RESTORING_H
 #define RESTORE_RESTORING_H
 

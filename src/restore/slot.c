@@ -3,7 +3,14 @@
  *
  * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of
  * their rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off,
- * the slot can begin again with the others, even if they are pipes. */
+ * the slot can begin again with the others, even if they are pipes.
+ *
+ * Terms: A source is a backup file, or a replica: the copy of the slot in a data directory. The merge builds the new
+ * slot from them. The first usable source decides which messages exist; older ones only supply what it lacks. The
+ * catalog is the rows before the messages, which say what exists. An attempt is the frames of a file from one BEGIN
+ * frame of the slot on; a file has several if its download was interrupted, and only the last can be complete. A
+ * differential backup leaves out what is older than its log index `since`. An undo is a restore that takes back
+ * deletes. */
 #include "base/alloc.h"
 #include "restore/restoring.h"
 
@@ -32,21 +39,22 @@ struct slot_fill {
     uint64_t intact_since;
 };
 
+/* Returns how recent a file is for the slot at which its reader stands. */
 static struct version version_of(const struct file *file)
 {
     const struct backup_head *head = &file->state->head;
     return (struct version){{.term = head->term, .index = head->index}, head->known_ms};
 }
 
-/* Notes the log position of a source, so that the new log can begin above it. */
+/* Notes the Raft log position of a source, so that the new log can begin above those of all sources. */
 static void note_highest(struct slot_fill *slot, struct raft_pos pos)
 {
     slot->highest.term = MAX(slot->highest.term, pos.term);
     slot->highest.index = MAX(slot->highest.index, pos.index);
 }
 
-/* Notes a source that has been read. The first one decides. If a later one is not ahead of it, the deciding source
- * is complete up to the time of that one too. */
+/* Notes a usable source that has been read. The first one decides. If a later one is not ahead of it in the Raft
+ * log, the deciding source has all that this one has, and so is complete up to this one's time too. */
 static void note_source(struct slot_fill *slot, struct version version)
 {
     /* The new log must begin above every source. */
@@ -61,7 +69,8 @@ static void note_source(struct slot_fill *slot, struct version version)
 
 /* ---- the merge ------------------------------------------------------------------------------------- */
 
-/* Adds a channel that lacks messages to the report. This and the next two are the callbacks of msg_merge_options. */
+/* The merge calls this for a channel with `count` messages that exist, but that no source has. Adds it to the
+ * report. */
 static void on_lost(struct channel channel, uint64_t count, void *arg)
 {
     const struct slot_fill *slot = arg;
@@ -74,7 +83,7 @@ static void on_lost(struct channel channel, uint64_t count, void *arg)
     report->lost[report->lost_count++] = (struct restore_lost_channel){slot->slot, channel, count};
 }
 
-/* Adds a channel into which the undo has brought messages back to the report. */
+/* The merge calls this for a channel into which the undo has brought messages back. Adds it to the report. */
 static void on_returned(struct channel channel, struct range seqs, void *arg)
 {
     struct restore_report *report = ((const struct slot_fill *)arg)->fill->report;
@@ -86,7 +95,7 @@ static void on_returned(struct channel channel, struct range seqs, void *arg)
     report->returned_to[report->returned_to_count++] = (struct restore_returned){channel, seqs, .expires = false};
 }
 
-/* Adds messages that the undo has not brought back to the report. */
+/* The merge calls this for messages that the undo has not brought back. Adds them to the report. */
 static void on_kept(const struct msg_kept *kept, void *arg)
 {
     const struct slot_fill *slot = arg;
@@ -119,17 +128,19 @@ static void begin_merge(struct slot_fill *slot)
                                                             .arg = slot});
 }
 
-/* Removes what a source that cannot decide has written, and begins the slot again. */
+/* Removes all rows of the slot from the new store, and begins a new merge. It is called when the source that was to
+ * decide has turned out to be unusable, after some of its rows may have been written. */
 static enum err restart_merge(struct slot_fill *slot, struct why *why)
 {
     assert(!slot->is_decided); /* the source that has decided cannot be read again */
     struct store *store = slot->fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
     store_remove_slot_state(batch, slot->slot);
-    enum err err = store_write(store, batch, false, why);
+    enum err err = store_write(store, batch, /* sync */ false, why);
     store_batch_free(batch);
 
-    /* The removed rows may have deleted messages, so their bytes must leave the files too. */
+    /* The removed rows may include messages that were deleted later, so their bytes must be purged from the files
+     * too. */
     store_purge_add_slot(&slot->fill->discarded, slot->slot);
 
     msg_merge_free(slot->merge);
@@ -145,9 +156,9 @@ static enum err add_to_merge(void *arg, struct bytes rows, struct why *why)
     return err == OK ? report_progress(slot->restore, why) : err;
 }
 
-/* Adds the name of the source to an error, as blame does. It leaves alone the errors that are not the source's
- * fault: a failed write of the result, and a refused undo. */
-static enum err blame_unless_disk(const struct restore_source *source, enum err err, struct why *why)
+/* Puts the name of the source before the text of an error, and returns err. It leaves alone the errors that are not
+ * the source's fault: a failed write of the result, and a refused undo (ERR_CONFLICT). */
+static enum err blame_if_source_fault(const struct restore_source *source, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED || err == ERR_DISK_FULL || err == ERR_CONFLICT)
         return err;
@@ -156,7 +167,8 @@ static enum err blame_unless_disk(const struct restore_source *source, enum err 
 
 /* ---- a replica ------------------------------------------------------------------------------------- */
 
-/* Passes the slot's replica to the merge, with its log applied up to slot->replica_end. */
+/* Passes the slot's replica to the merge, with its Raft log applied up to slot->replica_end. Its rows are not read
+ * if the merge lacks nothing. */
 static enum err read_replica(struct slot_fill *slot, struct why *why)
 {
     const struct replica *replica = slot->replica;
@@ -165,6 +177,8 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     assert(replica->slot == slot->slot);
     assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
 
+    /* Mark the replica as read. If it decides, the next file must be read in any case: a directory that has run
+     * apart from its cluster can seem newer than it is, and still have messages that the file knows as deleted. */
     slot->replica = NULL;
     slot->needs_comparison = !slot->is_decided;
     note_source(slot, (struct version){end, replica->known_ms});
@@ -176,17 +190,22 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     enum err err = replica_read(replica, end.index, slot->fill->stores, add_to_merge, slot, &counts, why);
     if (err == OK)
         err = msg_merge_end_source(slot->merge, &counts, why);
-    return blame_unless_disk(replica->source, err, why);
+    return blame_if_source_fault(replica->source, err, why);
 }
 
 /* ---- a file ---------------------------------------------------------------------------------------- */
 
-/* How the frames after one BEGIN frame have ended. A file can have several such attempts at one slot, if its
- * download was interrupted. */
+/* The frames of a file from one BEGIN frame on, and how they have ended. A file can have several such attempts at
+ * one slot, if its download was interrupted. */
 struct slot_attempt {
-    bool is_whole; /* with an END frame, which had `counts` */
+    struct version version; /* this and `since` are from its BEGIN frame */
+    uint64_t since;
+    bool is_wanted; /* the merge gets its rows */
+    bool is_whole;  /* with an END frame, which had `counts` */
     struct backup_counts counts;
     bool has_wrong_rows; /* the frames were intact, but their rows were not */
+    bool is_interrupted; /* the slot begins again after it */
+    bool can_decide;     /* it is not interrupted, and has given its whole catalog to the merge */
 };
 
 /* Passes the rows of a frame to the merge. Damage in them is no error: it is noted in `attempt` and file->damage. */
@@ -205,9 +224,9 @@ static enum err take_rows(struct slot_fill *slot, struct file *file, const struc
     return OK;
 }
 
-/* Reads the frames up to the next valid BEGIN frame or the end of the file. is_wanted: the merge gets their rows. */
-static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
-                            struct why *why)
+/* Reads the frames of an attempt, up to and including the next valid BEGIN frame, or to the end of the file. Passes
+ * their rows to the merge if attempt->is_wanted is set, and notes in `attempt` how they have ended. */
+static enum err read_frames(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     struct backup_frame frame;
     enum err err;
@@ -217,7 +236,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
 
         attempt->is_whole = frame.kind == BACKUP_END;
         attempt->counts = frame.counts;
-        bool takes_rows = frame.kind == BACKUP_ROWS && is_wanted && !attempt->has_wrong_rows;
+        bool takes_rows = frame.kind == BACKUP_ROWS && attempt->is_wanted && !attempt->has_wrong_rows;
         if (takes_rows)
             err = take_rows(slot, file, &frame, attempt, why);
         else
@@ -234,7 +253,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, bool is_w
 }
 
 /* Tells the merge that the file's rows have ended, and lets it check them against the counts of the END frame if
- * there is one. Damage is noted as in take_rows. */
+ * there is one. Damage is no error: it is noted in `attempt` and file->damage. */
 static enum err end_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     bool has_counts = attempt->is_whole && !attempt->has_wrong_rows;
@@ -247,9 +266,9 @@ static enum err end_attempt(struct slot_fill *slot, struct file *file, struct sl
     return OK;
 }
 
-/* Returns whether a newer file that is already in the merge has every live message of this one. So a restore reads
- * only one of the differential backups of a day. An undo needs all of them, for the messages that were deleted
- * between them. */
+/* Returns whether a newer file that is already in the merge (slot->intact) has every message of this one that still
+ * exists. So a restore reads only one of the differential backups of a day. An undo needs all of them, for the
+ * messages that were deleted between them. */
 static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 {
     if (slot->restore->options.undo != NULL || slot->intact.index == 0)
@@ -261,8 +280,9 @@ static bool is_superseded(const struct slot_fill *slot, const struct file *file)
     return file->state->head.since >= slot->intact_since;
 }
 
-/* Returns whether the merge is to get the rows of a file: they may supply messages, or must be compared with those of
- * the deciding source. */
+/* Returns whether the merge is to get the rows of a file. It does if they may supply something that is missing, or
+ * if they may show deletes that the deciding source lacks: that source is a directory and was not compared with a
+ * file yet, or the file is ahead of it. */
 static bool wants_rows(const struct slot_fill *slot, const struct file *file)
 {
     bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
@@ -270,9 +290,8 @@ static bool wants_rows(const struct slot_fill *slot, const struct file *file)
     return may_supply || slot->needs_comparison || is_ahead;
 }
 
-/* Reads the frames of one attempt: into the merge if is_wanted is set, and otherwise only to get past them. */
-static enum err read_attempt(struct slot_fill *slot, struct file *file, bool is_wanted, struct slot_attempt *attempt,
-                             struct why *why)
+/* Reads the frames of one attempt: into the merge if attempt->is_wanted is set, and otherwise only to get past them. */
+static enum err read_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     const struct backup_head *head = &file->state->head;
     enum err err = backup_check_level(head, slot->restore->options.feature_level, why);
@@ -280,59 +299,76 @@ static enum err read_attempt(struct slot_fill *slot, struct file *file, bool is_
         return err;
 
     /* A file that the operator has named is checked completely. Only in the files of a folder are rows skipped. */
-    if (is_wanted)
+    if (attempt->is_wanted)
         msg_merge_begin_source(slot->merge, backup_scope_of(head));
     else if (file->source->found_path != NULL)
         backup_skip_rows(file->reader, file->source->fd);
-    return read_frames(slot, file, is_wanted, attempt, why);
+    return read_frames(slot, file, attempt, why);
 }
 
-/* Reads one attempt at the slot from a file, and leaves the file at its next BEGIN frame. */
+/* Takes note of an attempt that has been read. It counts as a source of the slot if it is intact, or if it can decide
+ * and only its messages break off. Otherwise it is rejected. Damage gets a warning, but an interruption does not,
+ * because another attempt follows it. */
+static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct file *file,
+                                         const struct slot_attempt *attempt, struct why *why)
+{
+    bool is_intact = attempt->is_whole && !attempt->has_wrong_rows;
+    if (!is_intact && !attempt->is_interrupted)
+        warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
+
+    /* Remember what the merge has got in full, so that is_superseded can skip the older files that add nothing. */
+    if (attempt->is_wanted && is_intact) {
+        slot->intact = attempt->version.pos;
+        slot->intact_since = attempt->since;
+    }
+
+    bool is_usable = is_intact || (attempt->can_decide && !attempt->has_wrong_rows);
+    assert(attempt->is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
+    if (is_usable) {
+        slot->needs_comparison = false;
+        note_source(slot, attempt->version);
+        return OK;
+    }
+
+    /* The file cannot be used. If it was to decide, remove what it has written, so that the next source decides. */
+    if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->unusable.pos))
+        slot->unusable.pos = attempt->version.pos;
+    return slot->is_decided ? OK : restart_merge(slot, why);
+}
+
+/* Returns whether the next frames of a file belong to this slot. Slots count from 0, so the number of slots that the
+ * reader has finished is also the slot that it has begun. */
+static bool has_unread_attempt(const struct slot_fill *slot, const struct file *file)
+{
+    return file->state->slots_done == slot->slot;
+}
+
+/* Reads one attempt at the slot from a file, and leaves the file just after its next BEGIN frame. */
 static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
 {
     assert(file->state->head.slot == slot->slot);
 
-    /* Reading moves the head to the next slot, so take what is needed of it first. */
-    struct version version = version_of(file);
-    uint64_t since = file->state->head.since;
-    bool is_wanted = wants_rows(slot, file);
-    note_highest(slot, version.pos);
+    /* Reading replaces `head` by the content of the next BEGIN frame, so take what is needed of it first. */
+    struct slot_attempt attempt = {
+        .version = version_of(file), .since = file->state->head.since, .is_wanted = wants_rows(slot, file)};
+    note_highest(slot, attempt.version.pos);
 
-    struct slot_attempt attempt = {0};
-    enum err err = read_attempt(slot, file, is_wanted, &attempt, why);
+    enum err err = read_attempt(slot, file, &attempt, why);
     if (err != OK)
         return err;
 
     /* If the slot begins again, this attempt was interrupted. Otherwise a whole catalog is enough to decide, even if
      * the messages after it break off. */
-    bool is_repeated = file->state->slots_done == slot->slot;
-    bool has_catalog = is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
-    bool can_decide = has_catalog && !is_repeated;
-    if (is_wanted && (slot->is_decided || can_decide))
+    attempt.is_interrupted = has_unread_attempt(slot, file);
+    bool has_catalog = attempt.is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
+    attempt.can_decide = has_catalog && !attempt.is_interrupted;
+
+    /* A first source that cannot decide need not be ended: the merge will be started again without it. */
+    if (attempt.is_wanted && (slot->is_decided || attempt.can_decide))
         err = end_attempt(slot, file, &attempt, why);
     if (err != OK)
         return err;
-
-    bool is_intact = attempt.is_whole && !attempt.has_wrong_rows;
-    if (!is_intact && !is_repeated)
-        warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
-    if (is_wanted && is_intact) {
-        slot->intact = version.pos;
-        slot->intact_since = since;
-    }
-
-    bool is_usable = is_intact || (can_decide && !attempt.has_wrong_rows);
-    assert(is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
-    if (is_usable) {
-        slot->needs_comparison = false;
-        note_source(slot, version);
-        return OK;
-    }
-
-    /* The file cannot be used. If it was to decide, remove what it has written, so that the next source decides. */
-    if (!is_repeated && pos_is_newer(version.pos, slot->unusable.pos))
-        slot->unusable.pos = version.pos;
-    return slot->is_decided ? OK : restart_merge(slot, why);
+    return accept_or_reject_attempt(slot, file, &attempt, why);
 }
 
 /* Returns whether file a is read before file b. The newer one comes first. At the same position, it is the one that
@@ -346,23 +382,21 @@ static bool comes_before(const struct file *a, const struct file *b)
     return a->state->head.since < b->state->head.since;
 }
 
-/* Returns the first of the files whose frames of the slot are still unread, or NULL. */
+/* Returns the file to read next: the newest of those that have unread frames of the slot, or NULL. */
 static struct file *next_file(const struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
     struct file *ret = NULL;
-    for (struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
-        bool is_unread = file->state->slots_done == slot->slot;
-        if (is_unread && (ret == NULL || comes_before(file, ret)))
+    for (struct file *file = restore->files; file < restore->files + restore->files_count; file++)
+        if (has_unread_attempt(slot, file) && (ret == NULL || comes_before(file, ret)))
             ret = file;
-    }
     return ret;
 }
 
 /* ---- the slot -------------------------------------------------------------------------------------- */
 
-/* Notes the files whose BEGIN frame of the slot was damaged. Their log position is unknown, so the time of the nearest
- * intact slot says how recent they were. */
+/* Warns of the files whose reader has already passed the slot, because its BEGIN frame was damaged, and notes them
+ * as unusable. Their log position is unknown, so the time of the nearest intact slot says how recent they were. */
 static void note_skipped_files(struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
@@ -378,7 +412,7 @@ static void note_skipped_files(struct slot_fill *slot)
  * leader may have committed entries without this replica learning of it. But if a file is from a later term, a later
  * leader may have replaced the uncommitted entries, and given their seqs to other messages. So only committed entries
  * are used in that case. Entries of the file's own term are safe (Raft's Log Matching Property). */
-static struct raft_pos end_of(const struct replica *replica, const struct file *newest)
+static struct raft_pos usable_log_end(const struct replica *replica, const struct file *newest)
 {
     bool may_be_replaced = newest != NULL && newest->state->head.term > replica->last.term;
     return may_be_replaced ? replica->committed : replica->last;
@@ -392,10 +426,12 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
 
     if (replica->source != NULL) {
         slot->replica = replica;
-        slot->replica_end = end_of(replica, next_file(slot));
+        slot->replica_end = usable_log_end(replica, next_file(slot));
         note_highest(slot, replica->last);
     }
 
+    /* Note the sources that are already known to be damaged, so that the report can tell whether one of them was the
+     * newest. */
     slot->unusable.pos = slot->restore->damaged[slot->slot];
     note_skipped_files(slot);
 
@@ -409,14 +445,14 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
         if (is_replica_next)
             err = read_replica(slot, why);
         else
-            err = blame_unless_disk(file->source, read_file(slot, file, why), why);
+            err = blame_if_source_fault(file->source, read_file(slot, file, why), why);
     }
     if (err == OK && slot->replica != NULL)
         err = read_replica(slot, why);
     return err;
 }
 
-/* Adds the result of a slot to the report. */
+/* Adds the result of a slot to the report: its counts, its losses, and the time up to which it is complete. */
 static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
     assert(slot->replica == NULL);
@@ -469,8 +505,9 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
-    /* If old records are missing, a job that the slot lacks may have ended there. A later time keeps msg_spread from
-     * beginning it again. */
+    /* msg_spread later begins a job in each slot that lacks it, if the slot's time is so early that the job may not
+     * have reached it. But if old records are missing, the job may have ended here. A later time keeps it from
+     * beginning again. */
     *ret_known_ms = slot.decided.known_ms + (result.lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
     return OK;
 }
