@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements canonical.h. The section numbers are those of RFC 8785. */
+/* The canonical form of JSON (RFC 8785): the one way to write a value, with sorted names, no white space, and fixed
+ * escapes. Signatures are made over that form. Only some values are supported: names in ASCII, and whole numbers
+ * from 0 to 2^53 - 1. The section numbers below are those of the RFC. */
 #include "certificate/canonical.h"
 
 #include <stdlib.h>
@@ -39,7 +41,8 @@ static bool is_ascii(struct bytes text)
     return true;
 }
 
-/* Checks that value and all values inside it are supported (canonical.h). */
+/* Checks that value and all values inside it are supported: names in ASCII, whole numbers in range, and no nesting
+ * beyond DEPTH_MAX. */
 static enum err check_supported(const struct jvalue *value, struct why *why)
 {
     if (!is_ascii(value->key))
@@ -68,9 +71,11 @@ enum err canonical_parse(struct bytes text, struct arena *arena, const struct jv
 
 /* ---- writing ------------------------------------------------------------------------------------ */
 
-/* Escapes only what JSON requires, and as briefly as it can (section 3.2.2.2). jwrite_string also escapes U+007F. */
+/* Appends a JSON string. Escapes only what JSON requires, and as briefly as it can (section 3.2.2.2). jwrite_string
+ * cannot be used, because it also escapes U+007F. */
 static void append_string(struct bytes text, struct buf *out)
 {
+    /* Each character of `escaped` is written as a backslash and the character at the same place in `letters`. */
     static const char escaped[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
 
     buf_put_u8(out, '"');
@@ -79,7 +84,7 @@ static void append_string(struct bytes text, struct buf *out)
         const char *found = memchr(escaped, c, strlen(escaped));
         if (found != NULL)
             buf_printf(out, "\\%c", letters[found - escaped]);
-        else if (c < 0x20)
+        else if (c < 0x20) /* any other control character */
             buf_printf(out, "\\u%04x", c);
         else
             buf_put_u8(out, c);
@@ -91,13 +96,14 @@ static void append_array(const struct jvalue *array, struct buf *out)
 {
     buf_put_u8(out, '[');
     for (const struct jvalue *item = array->first; item != NULL; item = item->next) {
-        canonical_append(item, NULL, out);
+        canonical_append(item, /* omitted */ NULL, out);
         if (item->next != NULL)
             buf_put_u8(out, ',');
     }
     buf_put_u8(out, ']');
 }
 
+/* Returns whether `names` has this name. That list ends with NULL, and may be NULL. */
 static bool is_listed(struct bytes name, const char *const *names)
 {
     for (; names != NULL && *names != NULL; names++)
@@ -129,7 +135,7 @@ static void append_object(const struct jvalue *object, const char *const *omitte
             buf_put_u8(out, ',');
         append_string(members[i]->key, out);
         buf_put_u8(out, ':');
-        canonical_append(members[i], NULL, out);
+        canonical_append(members[i], /* omitted */ NULL, out);
     }
     buf_put_u8(out, '}');
     free(members);

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Certificates of erasure: signed JSON documents in which a majority of replicas state that no file of the cluster
  * contains deleted messages: those of one delete, or all that one job deleted. The format is defined in
- * docs/guides/check-a-certificate.md. Thread: any. */
+ * docs/guides/check-a-certificate.md. Thread: any.
+ *
+ * Terms: A member is a node of the cluster. A slot is a shard, and its voters are the replicas that count for its
+ * majority. A job deletes the messages of some users or channels in all slots. To purge is to remove the bytes of
+ * deleted messages from a node's files. The issuer is the node that collects the members' statements into a
+ * document. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
 
@@ -27,6 +32,7 @@ struct certificate_key;
  *         and those of file_read and file_write_atomic */
 MUST_USE enum err certificate_key_open(const char *path, struct certificate_key **ret, struct why *why);
 void certificate_key_free(struct certificate_key *key); /* may be NULL */
+/* Copies the public half of the key to ret_public. */
 void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
 /* Formats a public key as base64 of its DER form: the line between BEGIN and END in a PEM public key. */
 void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE]);
@@ -127,6 +133,7 @@ struct certificate_total {
     uint64_t purged_ms;          /* the latest of all slots */
     uint32_t nodes;              /* the number of different nodes in purged_from */
 };
+/* Adds up what the statements say about their slots. Each slot counts once. */
 struct certificate_total certificate_sum(const struct certificate *certificate);
 /* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);

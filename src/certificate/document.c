@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes certificates. A document has its fields in the order in which people read them, and is signed in its canonical
- * form (canonical.h). */
+ * form (canonical.h).
+ *
+ * Terms: A certificate of erasure says that the messages of one delete, or of one job (a delete of some users' or
+ * channels' messages in all slots), are purged: gone from all files. A member is a node. Its statement is what it
+ * says about that delete or job, and a part is a statement with its signature. The issuer is the node that collects
+ * the parts, and signs the whole document. A consumer is a registered client that copies messages out of the
+ * cluster. The put_ functions append to JSON that is open in `out`. In the names jwrite_member_*, "member" means a
+ * field of a JSON object. */
 #include "certificate/document.h"
 
 #include <inttypes.h>
@@ -33,7 +40,8 @@ static const char consumers_claim[] =
     "statement that it has applied the deletes, which no node can check. 'pending' means that the consumer may still "
     "have the messages.";
 
-/* Writes a count that may be too large for a number, such as that of a range of seqs. It then becomes a string. */
+/* Writes a count as a JSON number. A count that is too large for one, such as that of a huge range of seqs, becomes
+ * a string of digits. */
 static void put_count(struct buf *out, const char *name, uint64_t count)
 {
     if (count <= CANONICAL_NUMBER_MAX)
@@ -49,7 +57,7 @@ static void put_time(struct buf *out, const char *name, uint64_t wall_ms)
     jwrite_member_text(out, name, text);
 }
 
-static void put_key(struct buf *out, const uint8_t key[CERTIFICATE_KEY_BYTES])
+static void put_public_key(struct buf *out, const uint8_t key[CERTIFICATE_KEY_BYTES])
 {
     char text[CERTIFICATE_KEY_TEXT_SIZE];
     certificate_key_format(key, text);
@@ -106,9 +114,10 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     put_count(out, "deleted_count", record->deleted_count);
     put_count(out, "already_deleted", record->already_deleted);
     put_time(out, "deleted_at", record->deleted_at_ms);
-    jwrite_texts(out, delete_origin_given(&record->origin));
+    jwrite_texts(out, delete_origin_given(&record->origin)); /* "operator" and "reason" */
     jwrite_member_string(out, "request_id", record->origin.request_id);
 
+    /* A delete concerns only one slot. */
     put_time(out, "purged_at", statement->slots[0].purged_ms);
     jwrite_key(out, "purged_from");
     buf_put_u8(out, '"');
@@ -125,7 +134,8 @@ static void put_time_or_null(struct buf *out, const char *name, uint64_t wall_ms
         put_time(out, name, wall_ms);
 }
 
-/* Writes the field "job": the job's origin and conditions. "withheld" says which names the document leaves out. */
+/* Writes the field "job": who has asked for the job, and its conditions. "withheld" says which conditions the job
+ * had, but the document leaves out, because they are names. "names_hash" is the salted hash of these names. */
 static void put_job(struct buf *out, const struct certificate_statement *statement)
 {
     const struct certificate_job *job = statement->job;
@@ -133,7 +143,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '{');
     jwrite_member_text(out, "cluster", statement->cluster);
     jwrite_member_string(out, "job_id", job->id);
-    jwrite_texts(out, delete_origin_given(&job->origin));
+    jwrite_texts(out, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
     put_time_or_null(out, "before", job->selection.before_ms);
     if (!type_filter_is_set(job->selection.channel_type))
@@ -156,7 +166,9 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '}');
 }
 
-static void put_removed(struct buf *out, const struct certificate_statement *statement)
+/* Writes the field "removed_nodes": the ids of the nodes that were removed from the cluster, whose disks no purge
+ * reaches. */
+static void put_removed_nodes(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "removed_nodes");
     buf_put_u8(out, '[');
@@ -167,8 +179,8 @@ static void put_removed(struct buf *out, const struct certificate_statement *sta
     buf_put_u8(out, ']');
 }
 
-/* Writes the slots as one string, separated by spaces. Each slot has the form
- * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. */
+/* Writes the field "slots" of a member's statement about a job: one string, with the slots separated by spaces. Each
+ * slot has the form SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. */
 static void put_slots(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "slots");
@@ -188,7 +200,8 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     buf_put_u8(out, '"');
 }
 
-/* Writes the numbers of consumers, nothing if there are none, and null if they are not known. */
+/* Writes the field "consumers": how many have confirmed the deletes, and how many have not yet. The field is left
+ * out if there are none, and is null if they are not known. */
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
     if (certificate->are_consumers_unknown) {
@@ -219,7 +232,7 @@ static void append_member(const struct certificate_statement *statement, struct 
 {
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "node", statement->node);
-    jwrite_key(out, "incarnation");
+    jwrite_key(out, "incarnation"); /* the random number of the node's data directory */
     buf_printf(out, "\"%016" PRIx64 "\"", statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
     if (statement->job != NULL)
@@ -240,7 +253,7 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
         buf_put_u8(out, '{');
         jwrite_key(out, "member");
         append_member(&part->statement, out);
-        put_key(out, part->public_key);
+        put_public_key(out, part->public_key);
         put_signature(out, part->signature);
         buf_put_u8(out, '}');
     }
@@ -248,7 +261,7 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
 }
 
 /* Adds to a list the nodes that it does not have yet, as far as they fit. */
-static void add_nodes(const struct node_set *nodes, uint32_t list[CERTIFICATE_MEMBERS_MAX], uint32_t *count)
+static void add_distinct_nodes(const struct node_set *nodes, uint32_t list[CERTIFICATE_MEMBERS_MAX], uint32_t *count)
 {
     for (uint32_t i = 0; i < nodes->count && *count < CERTIFICATE_MEMBERS_MAX; i++) {
         uint32_t at = 0;
@@ -279,7 +292,7 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
                 total.began_ms = MIN(total.began_ms, slot->began_ms);
                 total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
                 total.purged_ms = MAX(total.purged_ms, slot->purged_ms);
-                add_nodes(&slot->purged_from, nodes, &total.nodes);
+                add_distinct_nodes(&slot->purged_from, nodes, &total.nodes);
             }
         }
     }
@@ -305,6 +318,7 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate)
     return first->job == NULL ? first->record->deleted_at_ms : certificate_sum(certificate).ended_ms;
 }
 
+/* Appends a sentence to the JSON array that is open in `out`. */
 static void put_sentence(struct buf *out, const char *sentence)
 {
     jwrite_comma(out);
@@ -341,18 +355,20 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     buf_put_u8(out, ']');
 }
 
-/* Writes the field "remains": what an erasure does not remove, for programs and in words. */
+/* Writes the field "remains": what an erasure does not remove, for programs and in words. The names of all channels
+ * can remain, unless the job has also removed ("forgotten") the channels that it emptied. */
 static void put_remains(struct buf *out, const struct certificate_statement *statement)
 {
     bool forgets = statement->job != NULL && statement->job->selection.forget_channels;
     jwrite_key(out, "remains");
     buf_put_u8(out, '{');
     jwrite_member_text(out, "channel_names", forgets ? "not_forgotten" : "all");
-    put_removed(out, statement);
+    put_removed_nodes(out, statement);
     put_remains_in_words(out, statement);
     buf_put_u8(out, '}');
 }
 
+/* Returns the text that says what the certificate proves: for a job, an edit or a delete. */
 static const char *claim_of(const struct certificate_statement *statement)
 {
     if (statement->job != NULL)
@@ -374,11 +390,12 @@ static void put_shared(struct buf *out, const struct certificate_statement *stat
 
 void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out)
 {
-    /* Whatever is not in this list counts as shared. So one node alone cannot add a field to a document. */
+    /* The member signs as "shared" whatever is not in this list. So the issuer alone cannot add a field to a
+     * document. */
     static const char *const added_by_issuer[] = {"total",      "members",   "consumers", "issued_by",
                                                   "public_key", "signature", NULL};
     buf_append_string(out, "{\"member\":");
-    canonical_append(member, NULL, out);
+    canonical_append(member, /* omitted */ NULL, out);
     buf_append_string(out, ",\"shared\":");
     canonical_append(document, added_by_issuer, out);
     buf_put_u8(out, '}');
@@ -386,13 +403,14 @@ void document_append_member_text(const struct jvalue *document, const struct jva
 
 void document_append_issuer_text(const struct jvalue *document, struct buf *out)
 {
-    static const char *const signature[] = {"signature", NULL};
-    canonical_append(document, signature, out);
+    static const char *const omitted[] = {"signature", NULL};
+    canonical_append(document, omitted, out);
 }
 
-/* Appends the text that a member signs for its statement. Appends nothing if a text of the statement is not UTF-8.
- * The signature is then worthless: certificate_is_signed refuses it. */
-static void append_statement(const struct certificate_statement *statement, struct buf *out)
+/* Appends the text that a member signs for its statement: the canonical form of the shared fields and of its own.
+ * Appends nothing if a string in the statement is not UTF-8. A signature of that empty text is worthless:
+ * certificate_is_signed refuses it. */
+static void append_signed_text(const struct certificate_statement *statement, struct buf *out)
 {
     struct buf shared_json = BUF_INIT, member_json = BUF_INIT;
     buf_put_u8(&shared_json, '{');
@@ -417,7 +435,7 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct buf text = BUF_INIT;
-    append_statement(statement, &text);
+    append_signed_text(statement, &text);
     key_sign(key, buf_bytes(&text), ret_signature);
     buf_done(&text);
 }
@@ -425,7 +443,7 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
 bool certificate_is_signed(const struct certificate_part *part)
 {
     struct buf text = BUF_INIT;
-    append_statement(&part->statement, &text);
+    append_signed_text(&part->statement, &text);
     bool ret = text.len > 0 && key_verify(part->public_key, buf_bytes(&text), part->signature);
     buf_done(&text);
     return ret;
@@ -436,6 +454,7 @@ bool certificate_is_signed(const struct certificate_part *part)
 /* Appends the whole document except the issuer's signature. */
 static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
+    /* All statements agree in the shared fields, so any of them can supply these. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     put_shared(out, first);
@@ -450,7 +469,7 @@ static void append_unsigned(const struct certificate *certificate, const struct 
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
     certificate_key_public(key, public_key);
     jwrite_member_u64(out, "issued_by", certificate->issuer);
-    put_key(out, public_key);
+    put_public_key(out, public_key);
     buf_put_u8(out, '}');
 }
 

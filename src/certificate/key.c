@@ -26,13 +26,14 @@ static const uint8_t der_prefix[DER_PREFIX_BYTES] = {0x30, 0x2a, 0x30, 0x05, 0x0
 /* Appends the content of a key file: the private key in PEM form, then the public key. Any 32 bytes are a valid
  * private key, so damage to it would go unnoticed. The public key is stored to detect that. `out` then holds a
  * secret: free it with cleanse(). */
-static void append_file(EVP_PKEY *pair, struct buf *out)
+static void append_key_file(EVP_PKEY *pair, struct buf *out)
 {
     BIO *text = BIO_new(BIO_s_secmem());
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
     char *data = NULL, public_text[CERTIFICATE_KEY_TEXT_SIZE];
     assert(text != NULL);
 
+    /* The arguments after `pair` would encrypt the key. It is stored without a password. */
     int written = PEM_write_bio_PKCS8PrivateKey(text, pair, NULL, NULL, 0, NULL, NULL);
     assert(written == 1);
     (void)written;
@@ -51,22 +52,22 @@ static void cleanse(struct buf *secret)
     buf_done(secret);
 }
 
-/* Makes a key and stores it. *ret_pair may also be set after an error. */
-static enum err make_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
+/* Generates a new key, and writes its file. The caller frees *ret_pair, which is also set after an error. */
+static enum err create_key_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
     struct buf text = BUF_INIT;
     *ret_pair = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
     assert(*ret_pair != NULL);
-    append_file(*ret_pair, &text);
+    append_key_file(*ret_pair, &text);
 
     enum err err = file_write_atomic(path, buf_bytes(&text), 0600, why);
     cleanse(&text);
     return err;
 }
 
-/* Reads the key, and checks that the file is exactly what append_file writes for it. *ret_pair may also be set after
- * an error. */
-static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
+/* Reads the key, and checks that the file is exactly what append_key_file writes for it. The caller frees *ret_pair,
+ * which may also be set after an error. */
+static enum err read_key_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
     struct buf pem = BUF_INIT, expected = BUF_INIT;
     enum err err = file_read(path, KEY_FILE_MAX_BYTES, &pem, why);
@@ -80,7 +81,7 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
 
         /* Write the key again, and compare. `expected` stays empty if the file has no Ed25519 key. */
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
-            append_file(*ret_pair, &expected);
+            append_key_file(*ret_pair, &expected);
         if (expected.len == 0 || !bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)))
             err = why_set(why, ERR_BAD_FORMAT,
                           "%s is damaged: put back a copy, or remove it to give the node a new key", path);
@@ -94,7 +95,7 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
 enum err certificate_key_open(const char *path, struct certificate_key **ret, struct why *why)
 {
     EVP_PKEY *pair = NULL;
-    enum err err = file_is_there(path) ? read_file(path, &pair, why) : make_file(path, &pair, why);
+    enum err err = file_is_there(path) ? read_key_file(path, &pair, why) : create_key_file(path, &pair, why);
     if (err != OK) {
         EVP_PKEY_free(pair);
         return err;
@@ -116,13 +117,14 @@ void certificate_key_free(struct certificate_key *key)
 void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES])
 {
     size_t len = CERTIFICATE_KEY_BYTES;
-    int done = EVP_PKEY_get_raw_public_key(key->pair, ret_public, &len);
-    assert(done == 1 && len == CERTIFICATE_KEY_BYTES);
-    (void)done;
+    int status = EVP_PKEY_get_raw_public_key(key->pair, ret_public, &len);
+    assert(status == 1 && len == CERTIFICATE_KEY_BYTES);
+    (void)status;
 }
 
 void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE])
 {
+    /* The DER form of every Ed25519 public key is the same prefix, followed by the key. */
     uint8_t der[DER_BYTES];
     memcpy(der, der_prefix, DER_PREFIX_BYTES);
     memcpy(der + DER_PREFIX_BYTES, public_key, CERTIFICATE_KEY_BYTES);
@@ -169,6 +171,6 @@ bool key_verify(const uint8_t public_key[CERTIFICATE_KEY_BYTES], struct bytes te
 
     EVP_MD_CTX_free(context);
     EVP_PKEY_free(key);
-    ERR_clear_error();
+    ERR_clear_error(); /* a failure may leave errors in OpenSSL's queue, where a later call would find them */
     return is_valid;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the salted hash of the user and channel names that a job selected. The job's certificate contains this
- * hash instead of the names. */
+/* Computes the salted hash of the user and channel names that a job selected. A job deletes the messages of some
+ * users or channels, and its certificate of erasure contains this hash instead of their names. The salt is a secret
+ * random text that goes into the hash, so that no one can confirm a guess of the names without it. */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -9,15 +10,15 @@
 #include "certificate/certificate.h"
 #include "sys/random.h"
 
-/* ret_text must have space for 2 * count digits and a NUL. */
+/* Writes `count` bytes as lower-case hex digits. ret_text must have space for 2 * count digits and a NUL. */
 static void format_hex(const uint8_t *bytes, size_t count, char *ret_text)
 {
     for (size_t i = 0; i < count; i++)
-        (void)snprintf(&ret_text[2 * i], 3, "%02x", bytes[i]);
+        (void)snprintf(&ret_text[2 * i], sizeof("ff"), "%02x", bytes[i]);
 }
 
 /* Returns the SHA-256 of text, as hex digits allocated in arena. */
-static struct bytes hash_of(struct bytes text, struct arena *arena)
+static struct bytes sha256_hex(struct bytes text, struct arena *arena)
 {
     uint8_t hash[SHA256_DIGEST_LENGTH];
     int status = EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL);
@@ -56,7 +57,7 @@ struct bytes certificate_hash_salted(const char *salt, struct bytes secret, stru
     buf_printf(&text, "%s\n", salt);
     buf_append_bytes(&text, secret);
 
-    struct bytes digits = hash_of(buf_bytes(&text), arena);
+    struct bytes digits = sha256_hex(buf_bytes(&text), arena);
     buf_done(&text);
     return digits;
 }
@@ -76,6 +77,8 @@ static void put_line(struct buf *text, const char *condition, struct bytes name)
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena)
 {
     struct buf text = BUF_INIT;
+
+    /* from_uid can hold several user names. Each gets a line of its own. */
     for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
         put_line(&text, "from_uid", name);
     put_line(&text, "channel_id", selection->channel_id);

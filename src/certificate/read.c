@@ -3,7 +3,12 @@
  *
  * The fields that every member has signed are read leniently: they are only shown, and a missing one becomes 0. All
  * others are read strictly, because one node alone can write them. So one node cannot make a document carry a text
- * of its own. */
+ * of its own.
+ *
+ * Terms: A certificate of erasure is about one delete, or about one job: a delete of some users' or channels'
+ * messages in all slots (shards). A member is a node, and a part is its signed statement. The voters of a slot are
+ * the replicas that count for its majority. The get_ functions return a field of a JSON object, or zero or an empty
+ * text if the object or the field is missing, or is of another kind. */
 #include <string.h>
 
 #include "certificate/document.h"
@@ -18,7 +23,7 @@
 /* ---- values ------------------------------------------------------------------------------------- */
 
 /* Like jvalue_find, but also returns NULL if `object` is NULL or is not an object. */
-static const struct jvalue *find(const struct jvalue *object, const char *name)
+static const struct jvalue *find_field(const struct jvalue *object, const char *name)
 {
     return object == NULL || object->kind != JVALUE_OBJECT ? NULL : jvalue_find(object, name);
 }
@@ -28,15 +33,15 @@ static bool has_kind(const struct jvalue *value, enum jvalue_kind kind)
     return value != NULL && value->kind == kind;
 }
 
-/* Returns whether value is an object with exactly `count` members. */
-static bool is_object_of(const struct jvalue *value, uint32_t count)
+/* Returns whether value is an object with exactly `count` fields. */
+static bool is_object_of_size(const struct jvalue *value, uint32_t count)
 {
     return has_kind(value, JVALUE_OBJECT) && value->count == count;
 }
 
 static struct bytes get_text(const struct jvalue *object, const char *name)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_field(object, name);
     return has_kind(value, JVALUE_STRING) ? value->string : BYTES_NONE;
 }
 
@@ -44,30 +49,32 @@ static struct bytes get_text(const struct jvalue *object, const char *name)
 static uint64_t get_count(const struct jvalue *object, const char *name)
 {
     uint64_t count = 0;
-    if (!canonical_get_number(find(object, name), &count))
+    if (!canonical_get_number(find_field(object, name), &count))
         (void)number_parse(get_text(object, name), UINT64_MAX, &count);
     return count;
 }
 
 static bool get_bool(const struct jvalue *object, const char *name)
 {
-    return has_kind(find(object, name), JVALUE_TRUE);
+    return has_kind(find_field(object, name), JVALUE_TRUE);
 }
 
-/* Sets each of the fields to the string of the same name in the JSON object. */
+/* Sets each of the struct members that `fields` describes to the string of the same name in the JSON object. */
 static void get_texts(const struct jvalue *object, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)
         *fields_bytes(fields, i) = get_text(object, fields.table[i].name);
 }
 
+/* Returns a time in ms since 1970. The document has it as text (RFC 3339). */
 static uint64_t get_time(const struct jvalue *object, const char *name)
 {
     uint64_t wall_ms = 0;
-    return times_parse(get_text(object, name), 0, &wall_ms) ? wall_ms : 0;
+    return times_parse(get_text(object, name), /* now_ms */ 0, &wall_ms) ? wall_ms : 0;
 }
 
-/* Returns the value of a string of lower-case hex digits. The digits are not checked. */
+/* Returns the number that a field has as a string of lower-case hex digits. The digits are not checked: any other
+ * character gives some number. */
 static uint64_t get_hex(const struct jvalue *object, const char *name)
 {
     struct bytes text = get_text(object, name);
@@ -117,6 +124,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
 {
     struct msg_delete_record *record = arena_zero(arena, sizeof(*record));
 
+    /* The id has the form SLOT-LOG_INDEX. */
     struct bytes id = get_text(object, "delete_id");
     record->slot = (uint32_t)take_number(&id, '-');
     record->log_index = take_number(&id, '-');
@@ -133,10 +141,11 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     return record;
 }
 
-/* Returns the flag `condition` if the job's field "withheld" has `name` set to true, and otherwise 0. */
+/* Returns the bit `condition` if the job's field "withheld" has `name` set to true, and otherwise 0. That field says
+ * which conditions the job had, but the document leaves out, because they are names. */
 static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
 {
-    return get_bool(find(job, "withheld"), name) ? condition : 0;
+    return get_bool(find_field(job, "withheld"), name) ? condition : 0;
 }
 
 /* Parses the field "job" of a document. */
@@ -149,7 +158,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
 
     job->selection.before_ms = get_time(object, "before");
     uint64_t type;
-    bool has_type = canonical_get_number(find(object, "channel_type"), &type);
+    bool has_type = canonical_get_number(find_field(object, "channel_type"), &type);
     job->selection.channel_type = type_filter_of(has_type ? (uint8_t)type : CHANNEL_TYPE_ANY);
     job->selection.channel_prefix = get_text(object, "channel_prefix");
     job->selection.forget_channels = get_bool(object, "forget_channels");
@@ -160,13 +169,13 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
 
     job->has_blocked = get_bool(object, "block");
     uint64_t slots = 0;
-    (void)canonical_get_number(find(object, "slots"), &slots);
+    (void)canonical_get_number(find_field(object, "slots"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
     return job;
 }
 
 /* Reads the ids of the removed nodes into the statement. Items that are not numbers are skipped. */
-static void read_removed(const struct jvalue *list, struct arena *arena, struct certificate_statement *statement)
+static void read_removed_nodes(const struct jvalue *list, struct arena *arena, struct certificate_statement *statement)
 {
     if (!has_kind(list, JVALUE_ARRAY))
         return;
@@ -192,7 +201,7 @@ static void read_sentences(const struct jvalue *list, struct arena *arena, struc
 }
 
 /* Returns whether text is the identity of a cluster: 16 hex digits. */
-static bool is_identity(struct bytes text)
+static bool is_cluster_identity(struct bytes text)
 {
     enum { DIGITS = 16 };
     for (size_t i = 0; i < text.len; i++)
@@ -201,24 +210,25 @@ static bool is_identity(struct bytes text)
     return text.len == DIGITS;
 }
 
-/* Reads the part of the statements that is the same for all members. */
+/* Reads the fields that are the same in the statements of all members: the cluster, the delete or the job, and the
+ * removed nodes. Also checks that the document has a known format. */
 static enum err read_shared(const struct jvalue *document, struct arena *arena, struct certificate_statement *ret,
                             struct why *why)
 {
-    if (!has_kind(find(document, "format"), JVALUE_STRING))
+    if (!has_kind(find_field(document, "format"), JVALUE_STRING))
         return why_set(why, ERR_BAD_FORMAT, "it is no certificate: it has no 'format'");
     struct bytes format = get_text(document, "format");
     bool is_job = bytes_is_equal(format, bytes_of_string(DOCUMENT_JOB_FORMAT));
     if (!is_job && !bytes_is_equal(format, bytes_of_string(DOCUMENT_DELETE_FORMAT)))
         return why_set(why, ERR_NOT_SUPPORTED, "this version does not know its 'format': try a newer one");
 
-    const struct jvalue *subject = find(document, is_job ? "job" : "delete");
-    if (!is_identity(get_text(subject, "cluster")))
+    const struct jvalue *subject = find_field(document, is_job ? "job" : "delete");
+    if (!is_cluster_identity(get_text(subject, "cluster")))
         return why_set(why, ERR_BAD_FORMAT, "it names no cluster");
     *ret = (struct certificate_statement){.cluster = arena_string(arena, get_text(subject, "cluster")),
                                           .job = is_job ? read_job(subject, arena) : NULL,
                                           .record = is_job ? NULL : read_record(subject, arena)};
-    read_removed(find(find(document, "remains"), "removed_nodes"), arena, ret);
+    read_removed_nodes(find_field(find_field(document, "remains"), "removed_nodes"), arena, ret);
 
     if (is_job && (ret->job->slots_count == 0 || ret->job->slots_count > SLOTS_MAX))
         return why_set(why, ERR_BAD_FORMAT, "the number of slots is not between 1 and %d", SLOTS_MAX);
@@ -227,9 +237,11 @@ static enum err read_shared(const struct jvalue *document, struct arena *arena, 
 
 /* ---- what one node signs ------------------------------------------------------------------------ */
 
-/* Reads the fields "public_key" and "signature" of the document, or of an item of its members. */
-static bool read_signed(const struct jvalue *object, struct arena *arena, uint8_t ret_key[CERTIFICATE_KEY_BYTES],
-                        uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
+/* Reads the fields "public_key" and "signature" of the document, or of an item of "members". Returns false if either
+ * has the wrong form. The signature is not verified. */
+static bool read_key_and_signature(const struct jvalue *object, struct arena *arena,
+                                   uint8_t ret_key[CERTIFICATE_KEY_BYTES],
+                                   uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct bytes signature;
     if (!base64_decode(get_text(object, "signature"), arena, &signature) ||
@@ -240,7 +252,9 @@ static bool read_signed(const struct jvalue *object, struct arena *arena, uint8_
     return certificate_key_parse(get_text(object, "public_key"), ret_key);
 }
 
-/* Parses one item of a member's slots. put_slots in document.c has the format. */
+/* Parses what a member states about one slot of a job, and returns false if it has the wrong form. The form is
+ * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS, with SLOT below
+ * slots_count. */
 static bool read_slot(struct bytes text, uint32_t slots_count, struct certificate_slot *ret)
 {
     enum { FIELDS = 10 };
@@ -265,7 +279,8 @@ static bool read_slot(struct bytes text, uint32_t slots_count, struct certificat
     return is_valid;
 }
 
-/* Reads what a member states about the slots of a job. They ascend, so none counts twice. */
+/* Reads what a member states about the slots of a job: its field "slots", with one item for each slot, separated by
+ * spaces. Returns false if it has the wrong form. The slots must ascend, so that none counts twice. */
 static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, struct certificate_statement *statement)
 {
     struct bytes text = get_text(member, "slots");
@@ -292,9 +307,11 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
                                 struct certificate_statement *statement)
 {
     uint64_t voters;
-    if (!canonical_get_number(find(member, "voters"), &voters))
+    if (!canonical_get_number(find_field(member, "voters"), &voters))
         return false;
 
+    /* The slot comes from the unchecked id of the delete, and is later used as an array index. The modulo keeps it
+     * in range. */
     struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
     *slot = (struct certificate_slot){.slot = statement->record->slot % SLOTS_MAX,
                                       .voters = (uint32_t)MIN(voters, UINT32_MAX),
@@ -305,35 +322,39 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
     return true;
 }
 
-/* Reads an item of "members". The statement of the part already has what all members share. */
+/* Reads an item of "members" into *part, whose statement already has what all members share. Returns false if the
+ * item has the wrong form. */
 static bool read_part(const struct jvalue *document, const struct jvalue *item, struct arena *arena,
                       struct certificate_part *part)
 {
+    /* An item has "member", "public_key" and "signature". "member" has "node", "incarnation", "build", and "slots" or
+     * "voters". No other field is allowed, because it could carry a text that only one node has signed. */
     enum { ITEM_FIELDS = 3, MEMBER_FIELDS = 4 };
-    const struct jvalue *member = find(item, "member");
-    if (!is_object_of(item, ITEM_FIELDS) || !is_object_of(member, MEMBER_FIELDS))
+    const struct jvalue *member = find_field(item, "member");
+    if (!is_object_of_size(item, ITEM_FIELDS) || !is_object_of_size(member, MEMBER_FIELDS))
         return false;
-    if (!read_signed(item, arena, part->public_key, part->signature))
+    if (!read_key_and_signature(item, arena, part->public_key, part->signature))
         return false;
 
     struct certificate_statement *statement = &part->statement;
-    if (!canonical_get_number(find(member, "node"), &statement->node))
+    if (!canonical_get_number(find_field(member, "node"), &statement->node))
         return false;
-    if (!has_kind(find(member, "incarnation"), JVALUE_STRING) || !has_kind(find(member, "build"), JVALUE_STRING))
+    if (!has_kind(find_field(member, "incarnation"), JVALUE_STRING) ||
+        !has_kind(find_field(member, "build"), JVALUE_STRING))
         return false;
     statement->incarnation = get_hex(member, "incarnation");
     statement->build = arena_string(arena, get_text(member, "build"));
 
     if (statement->job != NULL)
         return read_slots_of_job(member, arena, statement);
-    return read_slot_of_delete(member, find(document, "delete"), arena, statement);
+    return read_slot_of_delete(member, find_field(document, "delete"), arena, statement);
 }
 
 /* Reads the field "members". Each part begins as a copy of `shared`. */
 static enum err read_parts(const struct jvalue *document, const struct certificate_statement *shared,
                            struct arena *arena, struct certificate *certificate, struct why *why)
 {
-    const struct jvalue *list = find(document, "members");
+    const struct jvalue *list = find_field(document, "members");
     if (!has_kind(list, JVALUE_ARRAY) || list->count == 0 || list->count > CERTIFICATE_MEMBERS_MAX)
         return why_set(why, ERR_BAD_FORMAT, "'members' is not a list of 1 to %d items", CERTIFICATE_MEMBERS_MAX);
 
@@ -351,16 +372,17 @@ static enum err read_parts(const struct jvalue *document, const struct certifica
     return OK;
 }
 
-/* Reads the field "consumers", which is missing if there are none, and null if they are unknown. Returns false if it
- * has the wrong form. */
+/* Reads the field "consumers", which counts the registered clients that may have copies of the messages. It is
+ * missing if there are none, and null if they are unknown. Returns false if it has the wrong form. */
 static bool read_consumers(const struct jvalue *counts, struct certificate *certificate)
 {
+    enum { CONSUMERS_FIELDS = 2 }; /* "confirmed" and "pending" */
     certificate->are_consumers_unknown = has_kind(counts, JVALUE_NULL);
     if (counts == NULL || certificate->are_consumers_unknown)
         return true;
-    return is_object_of(counts, 2) &&
-           canonical_get_number(find(counts, "confirmed"), &certificate->consumers_confirmed) &&
-           canonical_get_number(find(counts, "pending"), &certificate->consumers_pending);
+    return is_object_of_size(counts, CONSUMERS_FIELDS) &&
+           canonical_get_number(find_field(counts, "confirmed"), &certificate->consumers_confirmed) &&
+           canonical_get_number(find_field(counts, "pending"), &certificate->consumers_pending);
 }
 
 enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)
@@ -373,12 +395,12 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
     if (err != OK)
         return err;
 
-    read_sentences(find(find(document, "remains"), "in_words"), arena, ret);
+    read_sentences(find_field(find_field(document, "remains"), "in_words"), arena, ret);
 
-    if (!read_consumers(find(document, "consumers"), ret))
+    if (!read_consumers(find_field(document, "consumers"), ret))
         return why_set(why, ERR_BAD_FORMAT, "'consumers' has the wrong form");
-    if (!canonical_get_number(find(document, "issued_by"), &ret->issuer) ||
-        !read_signed(document, arena, ret->issuer_key, ret->issuer_signature))
+    if (!canonical_get_number(find_field(document, "issued_by"), &ret->issuer) ||
+        !read_key_and_signature(document, arena, ret->issuer_key, ret->issuer_signature))
         return why_set(why, ERR_BAD_FORMAT, "'issued_by', 'public_key' or 'signature' has the wrong form");
     return OK;
 }

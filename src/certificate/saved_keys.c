@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
- * saved text is: CLUSTER REPLICAS NODE KEY NAME. */
+ * saved text is: CLUSTER REPLICAS NODE KEY NAME.
+ *
+ * Terms: A certificate of erasure is signed by nodes, and anyone can make one with keys of their own. So its reader
+ * saves the cluster's public keys in advance: the output of `lethectl key list`. A part is one node's signed
+ * statement about the slots (shards) of which it has a replica. A signer is whoever has the key of a part; parts
+ * whose keys were saved under the same node name count as one signer. The issuer is the node that signs the whole
+ * document. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -49,7 +55,7 @@ static struct bytes take_word(struct bytes *line)
     return word;
 }
 
-/* Parses the words after CLUSTER. */
+/* Parses the rest of a line after CLUSTER: REPLICAS NODE KEY NAME. Returns false unless it has exactly these words. */
 static bool parse_line(struct bytes line, struct saved_key *ret)
 {
     bool is_valid = number_parse(take_word(&line), WORDS_NUMBER_MAX, &ret->replicas) &&
@@ -92,14 +98,15 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
     if (words_have_zero(text))
         return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
 
-    for (size_t number = 1; text.len > 0; number++) {
+    for (size_t line_number = 1; text.len > 0; line_number++) {
+        /* Files that were joined can have a byte order mark at the beginning of any line. */
         struct bytes line = utf8_skip_mark(words_take(&text, '\n'));
         if (!bytes_is_equal(take_word(&line), bytes_of_string(cluster)))
             continue;
 
         struct saved_key saved;
         if (!parse_line(line, &saved))
-            return why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged", number);
+            return why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged", line_number);
         add_line(keys, &saved, arena);
     }
 
@@ -113,8 +120,8 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
 /* ---- comparing ---------------------------------------------------------------------------------- */
 
 /* Checks that a line of the saved keys has this node with this key. */
-static enum err check_saved(const struct saved_keys *keys, uint64_t node, const uint8_t key[CERTIFICATE_KEY_BYTES],
-                            struct why *why)
+static enum err check_key_is_saved(const struct saved_keys *keys, uint64_t node,
+                                   const uint8_t key[CERTIFICATE_KEY_BYTES], struct why *why)
 {
     for (uint32_t i = 0; i < keys->count; i++)
         if (keys->items[i].node == node && has_key(&keys->items[i], key))
@@ -141,8 +148,9 @@ static bool is_same_signer(const struct saved_keys *keys, const struct certifica
     return false;
 }
 
-/* Returns the number of signers of the slot that has the fewest. */
-static uint32_t count_signers(const struct certificate *certificate, const struct saved_keys *keys)
+/* Counts the different signers of each slot that the certificate has a statement about, and returns the lowest
+ * count. */
+static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
     static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
     uint64_t stated_by[SLOTS_MAX] = {0}; /* by slot: the set of parts that have a statement about it */
@@ -150,7 +158,7 @@ static uint32_t count_signers(const struct certificate *certificate, const struc
 
     /* A part counts for a slot unless an earlier part of that slot has the same signer. */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        uint64_t same_signer = 0;
+        uint64_t same_signer = 0; /* the set of earlier parts with the signer of part i; bit k stands for part k */
         for (uint32_t k = 0; k < i; k++)
             if (is_same_signer(keys, &certificate->parts[i], &certificate->parts[k]))
                 same_signer |= 1ull << k;
@@ -176,19 +184,20 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
     if (signers > keys->replicas / 2)
         return OK;
 
-    /* For the error, find the largest size of the cluster at which these signers were enough. */
-    uint64_t most = keys->replicas, fewer = 0;
+    /* For the error, find the largest saved number of replicas of which these signers are a majority; 0: there is
+     * none. */
+    uint64_t most = keys->replicas, sufficient_for = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)
-            fewer = MAX(fewer, keys->items[i].replicas);
+            sufficient_for = MAX(sufficient_for, keys->items[i].replicas);
 
-    if (fewer == 0)
+    if (sufficient_for == 0)
         return why_set(why, ERR_NOT_FOUND, "the cluster has had %" PRIu64 " replicas, and only %u signed", most,
                        signers);
     return why_set(why, ERR_NOT_FOUND,
                    "the cluster has had %" PRIu64 " replicas, and only %u signed. That was enough while it had %" PRIu64
                    ": if you got the certificate at that time, use only the lines with REPLICAS %" PRIu64,
-                   most, signers, fewer, fewer);
+                   most, signers, sufficient_for, sufficient_for);
 }
 
 enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, uint64_t *ret_replicas,
@@ -199,15 +208,16 @@ enum err certificate_check_keys(const struct certificate *certificate, struct by
     arena_init(&arena);
     enum err err = read_keys(saved, certificate->parts[0].statement.cluster, &arena, &keys, why);
 
+    /* Every key in the certificate must be a saved one: the issuer's, and that of each part. */
     if (err == OK)
-        err = check_saved(&keys, certificate->issuer, certificate->issuer_key, why);
+        err = check_key_is_saved(&keys, certificate->issuer, certificate->issuer_key, why);
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++) {
         const struct certificate_part *part = &certificate->parts[i];
-        err = check_saved(&keys, part->statement.node, part->public_key, why);
+        err = check_key_is_saved(&keys, part->statement.node, part->public_key, why);
     }
 
     if (err == OK)
-        err = check_majority(count_signers(certificate, &keys), &keys, why);
+        err = check_majority(count_fewest_signers(certificate, &keys), &keys, why);
     *ret_replicas = keys.replicas;
     arena_done(&arena);
     return err;

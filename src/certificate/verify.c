@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Verifies a certificate, by the steps of docs/guides/check-a-certificate.md that need no saved keys. Auditors check
- * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have. */
+ * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have.
+ *
+ * Terms: A certificate of erasure says that the messages of one delete, or of one job (a delete in all slots), are
+ * gone from all files. A member is a node, and a part is its signed statement about the slots (shards) of which it
+ * has a replica. The voters of a slot are the replicas that count for its majority. The issuer is the node that
+ * collects the parts, and signs the whole document. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -49,71 +54,75 @@ static enum err check_nodes_differ(const struct certificate *certificate, struct
 }
 
 /* The statements about one slot that were read so far. */
-struct cover {
+struct slot_tally {
     const struct certificate_slot *first;
     uint32_t statements;
     uint32_t voters; /* the highest number that they state */
 };
 
-/* Counts a statement in `covers` for each of its slots. Fails if it contradicts an earlier statement. */
-static enum err add_slots(const struct certificate_statement *statement, struct cover covers[SLOTS_MAX],
-                          struct why *why)
+/* Counts a statement for each of its slots in `tallies`, which is indexed by slot. Fails if what it says about a
+ * slot (`facts`) differs from the first statement about that slot. */
+static enum err tally_statement(const struct certificate_statement *statement, struct slot_tally tallies[SLOTS_MAX],
+                                struct why *why)
 {
     for (uint32_t i = 0; i < statement->slots_count; i++) {
         const struct certificate_slot *slot = &statement->slots[i];
-        struct cover *cover = &covers[slot->slot];
-        if (cover->first == NULL)
-            cover->first = slot;
-        if (!bytes_is_equal(slot->facts, cover->first->facts))
+        struct slot_tally *tally = &tallies[slot->slot];
+        if (tally->first == NULL)
+            tally->first = slot;
+        if (!bytes_is_equal(slot->facts, tally->first->facts))
             return why_set(why, ERR_BAD_FORMAT, "node %" PRIu64 " and another one state different things about slot %u",
                            statement->node, slot->slot);
 
-        cover->statements++;
-        cover->voters = MAX(cover->voters, slot->voters);
+        tally->statements++;
+        tally->voters = MAX(tally->voters, slot->voters);
     }
     return OK;
 }
 
-/* Checks that every slot concerned has the same statement from a majority of its voters. */
-static enum err check_slots(const struct certificate *certificate, struct why *why)
+/* Checks that every slot concerned has the same statement from a majority of its voters. If the statements differ in
+ * the number of voters, the highest one counts. */
+static enum err check_majorities(const struct certificate *certificate, struct why *why)
 {
-    struct cover covers[SLOTS_MAX] = {{.first = NULL}};
+    struct slot_tally tallies[SLOTS_MAX] = {{.first = NULL}};
     enum err err = OK;
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
-        err = add_slots(&certificate->parts[i].statement, covers, why);
+        err = tally_statement(&certificate->parts[i].statement, tallies, why);
 
     /* A delete concerns one slot, and a job all of them. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     uint32_t begin = first->job == NULL ? first->slots[0].slot : 0;
     uint32_t end = first->job == NULL ? begin + 1 : first->job->slots_count;
     for (uint32_t i = begin; err == OK && i < end; i++) {
-        uint32_t majority = covers[i].voters / 2 + 1;
-        if (covers[i].statements < majority)
+        uint32_t majority = tallies[i].voters / 2 + 1;
+        if (tallies[i].statements < majority)
             err = why_set(why, ERR_BAD_FORMAT, "slot %u needs the statements of %u replicas, but has %u", i, majority,
-                          covers[i].statements);
+                          tallies[i].statements);
     }
     return err;
 }
 
 /* ---- sums --------------------------------------------------------------------------------------- */
 
-/* Returns whether value and the JSON text have the same canonical form. */
+/* Returns whether `value` equals the value of the JSON text, however either is written. It compares their canonical
+ * forms (RFC 8785). */
 static bool is_same_value(const struct jvalue *value, struct bytes json, struct arena *arena)
 {
     const struct jvalue *other;
     if (canonical_parse(json, arena, &other, NULL) != OK)
         return false;
 
-    struct buf one = BUF_INIT, two = BUF_INIT;
-    canonical_append(value, NULL, &one);
-    canonical_append(other, NULL, &two);
-    bool ret = bytes_is_equal(buf_bytes(&one), buf_bytes(&two));
-    buf_done(&one);
-    buf_done(&two);
+    struct buf value_text = BUF_INIT, other_text = BUF_INIT;
+    canonical_append(value, /* omitted */ NULL, &value_text);
+    canonical_append(other, /* omitted */ NULL, &other_text);
+    bool ret = bytes_is_equal(buf_bytes(&value_text), buf_bytes(&other_text));
+    buf_done(&value_text);
+    buf_done(&other_text);
     return ret;
 }
 
-/* No member knows all slots, so only the issuer signs "total". It must follow from what the members have signed. */
+/* Checks the field "total" of a job's certificate, which sums up all slots. No member knows all slots, so only the
+ * issuer signs it. It must therefore follow from what the members have signed. */
 static enum err check_total(const struct jvalue *document, const struct certificate *certificate, struct arena *arena,
                             struct why *why)
 {
@@ -143,6 +152,8 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
 {
     if (text.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
+
+    /* A file that is no JSON object at all gets another error than a forgery does. */
     text = utf8_skip_mark(text);
     if (!utf8_is_valid(text) || words_have_zero(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file is not text in UTF-8");
@@ -161,7 +172,7 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
     if (err == OK)
         err = check_nodes_differ(&found, why);
     if (err == OK)
-        err = check_slots(&found, why);
+        err = check_majorities(&found, why);
     if (err == OK)
         err = check_total(document, &found, arena, why);
 
