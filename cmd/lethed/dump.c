@@ -9,7 +9,13 @@
  * After a power cut, the last rows can be missing until the node has started again: it then applies
  * them from the Raft log. The dump prints a notice in that case. Replicas with the same applied index print the same
  * rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one recomputed from the
- * rows. */
+ * rows.
+ *
+ * Terms: A slot is a shard, and a row is a key and its value in the store. The digest is a hash of all rows of a
+ * slot; the slot "fits" if its rows are consistent and match the stored digest. The totals at a seq are the size and
+ * the hash of a channel's messages up to that seq. The put_ functions append fields to the JSON object that is open
+ * in `line`, which must have one already. The functions that print rows stop at a failed read, and store_iter_done
+ * then returns that error. */
 #include "base/utf8.h"
 #include "base/hash.h"
 #include "lethed.h"
@@ -45,12 +51,12 @@ static enum err write_line(struct dump *dump, struct why *why)
     return is_written ? OK : why_set(why, ERR_IO, "cannot write to standard output");
 }
 
-/* The put_ functions append members to an open JSON object that already has one. */
 static void put_u64(struct buf *line, const char *key, uint64_t value)
 {
     buf_printf(line, ",\"%s\":%" PRIu64, key, value);
 }
 
+/* Appends each member of the struct that `fields` describes, as a number or as a string. */
 static void put_fields(struct buf *line, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)
@@ -73,6 +79,7 @@ static void put_totals(struct buf *line, const char *bytes_key, const char *dige
     put_hash(line, digest_key, totals->digest);
 }
 
+/* Opens the JSON object of a row, with its kind and its slot. */
 static void begin_row(struct buf *line, const char *kind, uint32_t slot)
 {
     buf_printf(line, "{\"row\":\"%s\",\"slot\":%u", kind, slot);
@@ -85,11 +92,11 @@ static void put_channel(struct buf *line, struct channel channel)
 }
 
 /* ---- rows: one function per kind, for a slot ----------------------------------------------------- */
-/* Each function prints one line for each row. A failed read ends its loop, and store_iter_done returns that error. */
 
+/* Prints one line for each message of the slot. */
 static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter = store_iter_slot_messages(dump->store, NULL, slot);
+    struct store_iter *iter = store_iter_slot_messages(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -102,6 +109,9 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "timestamp", row->timestamp_ms);
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
+
+        /* An edited message: the excess is what its edits have changed in its size and hash. The totals leave that
+         * out. */
         if (row->edit.log_index != 0) {
             put_u64(line, "edit_index", row->edit.log_index);
             put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
@@ -110,14 +120,16 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each channel of the slot. */
 static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
-    const struct channel first = {0, BYTES_NONE};
-    struct store_iter *iter = store_iter_channels(dump->store, NULL, slot, -1, BYTES_NONE, first);
+    const struct channel from_start = {0, BYTES_NONE};
+    struct store_iter *iter = store_iter_channels(dump->store, /* snapshot */ NULL, slot, CHANNEL_TYPE_ANY,
+                                                  /* prefix */ BYTES_NONE, from_start);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -139,13 +151,14 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each range of deleted seqs in the slot, with the totals at its two edges. */
 static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter = store_iter_slot_deleted(dump->store, NULL, slot);
+    struct store_iter *iter = store_iter_slot_deleted(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -161,13 +174,15 @@ static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each record of the slot's delete log, which says who has deleted what and when. */
 static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter = store_iter_delete_log(dump->store, NULL, slot, NULL, 0, UINT64_MAX);
+    struct store_iter *iter =
+        store_iter_delete_log(dump->store, /* snapshot */ NULL, slot, /* channel */ NULL, 0, UINT64_MAX);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -188,13 +203,15 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each dedup row of the slot. Such a row lets a node recognize the retry of a send; its
+ * generation is the period of time with which it expires. */
 static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter = store_iter_dedup(dump->store, NULL, slot);
+    struct store_iter *iter = store_iter_dedup(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -215,13 +232,16 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each row that says that a user has written in a channel. It is idle if the user has no message
+ * left there. */
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter = store_iter_user_channels(dump->store, NULL, slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(
+        dump->store, /* snapshot */ NULL, slot, /* all users */ BYTES_NONE, /* from the start */ (struct channel){0});
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -240,14 +260,15 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints one line for each of the slot's jobs, which delete messages in many channels. */
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
     static const char *const states[DELETE_JOB_STATES] = {"running", "done", "cancelled", "held"};
-    struct store_iter *iter = store_iter_delete_jobs(dump->store, NULL, slot);
+    struct store_iter *iter = store_iter_delete_jobs(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -265,10 +286,11 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
         err = write_line(dump, why);
     }
 
-    enum err done = store_iter_done(iter);
-    return err != OK ? err : done;
+    enum err iter_err = store_iter_done(iter);
+    return err != OK ? err : iter_err;
 }
 
+/* Prints all rows of a slot, one kind after the other. */
 static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 {
     static enum err (*const kinds[])(struct dump *, uint32_t, struct why *) = {
@@ -305,6 +327,8 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
         return err;
 
     bool fits = hash128_is_equal(check.stored, check.recomputed) && check.is_consistent;
+
+    /* Add the slot to what the end of the dump reports. */
     dump->slots_used++;
     if (last_index > check.applied_index)
         dump->unapplied += last_index - check.applied_index;
@@ -329,6 +353,8 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     return write_line(dump, why);
 }
 
+/* Prints the first line: the cluster and the node that the store belongs to. The incarnation is the random number of
+ * the data directory, and `boot` counts the node's starts. */
 static enum err dump_identity(struct dump *dump, struct why *why)
 {
     const struct store_identity *identity = store_identity(dump->store);
@@ -380,7 +406,7 @@ int lethed_dump(int argc, char **argv)
                                  FLAG("rows", 0, SWITCH, &with_rows, NULL, "print all rows, not only the digests")};
     const struct subcommand command = {"usage: lethed dump --data-dir DIR [--rows]\n\n"
                                        "Prints the store of a stopped node as JSON lines.\n",
-                                       flags, ARRAY_LEN(flags), NULL};
+                                       flags, ARRAY_LEN(flags), .words = NULL};
 
     int code = LETHED_OK;
     if (!subcommand_parse(&command, argc, argv, &code))

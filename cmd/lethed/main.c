@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* lethed: runs a node. Starts the log, signals, node and HTTP in this order, waits for a signal, and
- * stops them in reverse. */
+/* lethed: runs a node. Blocks signals, starts the logger's thread, the node and the HTTP server in this order, waits
+ * for a signal, and stops them again. It also dispatches the subcommands dump, restore and token.
+ *
+ * A service manager is a program such as systemd, which starts lethed and is told when it is ready. A restored node
+ * is one whose data directory `lethed restore` has made; it must not serve while its old cluster still runs. */
 #include "config/config.h"
 #include "http/http.h"
 #include "lethed.h"
@@ -23,7 +26,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000, ASKING_MS = 100, STOP_GRACE_MS = 15000 };
+enum {
+    REPLIES_TIMEOUT_MS = 2000, /* at a stop: how long clients may take to read their replies */
+    PERIODIC_CHECK_MS = 1000,  /* how often the main thread does its periodic checks */
+    READY_POLL_MS = 100,       /* how often it looks whether the node may be announced as ready */
+    STOP_GRACE_MS = 15000      /* how much longer than node.stop_timeout a stop may take */
+};
 
 /* The options of the allocator jemalloc, which reads this variable. Freed memory is kept for up to a minute, so that
  * RocksDB's next memtable reuses the pages of the last one: page faults are expensive in virtual machines
@@ -36,15 +44,17 @@ extern int mallctl(const char *name, void *old, size_t *old_len, void *value, si
  * the process for lack of memory. Call it before other threads start. */
 static void limit_allocator(void)
 {
-    enum { LITTLE_BYTES = 1 << 30, MAPPED_BYTES = 128 << 10 };
+    enum { LITTLE_MEMORY_BYTES = 1 << 30, MMAP_THRESHOLD_BYTES = 128 << 10, ARENAS_MAX = 4 };
     ssize_t decay_ms = 0;
-    if (process_get_limits("").memory_bytes >= LITTLE_BYTES)
+    if (process_get_limits(/* root */ "").memory_bytes >= LITTLE_MEMORY_BYTES)
         return;
 
-    /* mallctl is a weak symbol. It is NULL if the program runs without jemalloc. */
+    /* mallctl is a weak symbol. It is NULL if the program runs without jemalloc. The C library's allocator is then
+     * told to map large blocks singly, so that free() unmaps them. jemalloc is told to keep freed pages for 0 ms,
+     * both in future arenas and in the one that exists. */
     bool is_set;
     if (mallctl == NULL)
-        is_set = mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES) == 1 && mallopt(M_ARENA_MAX, 4) == 1;
+        is_set = mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) == 1 && mallopt(M_ARENA_MAX, ARENAS_MAX) == 1;
     else
         is_set = mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
                  mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
@@ -63,7 +73,7 @@ void __assert_fail(const char *condition, const char *file, unsigned line, const
 /* ---- printing ---------------------------------------------------------------------------------- */
 
 /* Carries out an action that only prints something, such as --help or --check-config. Returns the exit code. */
-static int answer(const struct config *config, enum config_action action)
+static int run_printing_action(const struct config *config, enum config_action action)
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
@@ -91,23 +101,27 @@ static int answer(const struct config *config, enum config_action action)
 /* ---- running ----------------------------------------------------------------------------------- */
 
 /* Replaces this process with a new instance of the same program, which recovers as after a crash. The process id
- * stays the same, so a service manager does not notice. */
-static void start_again(char **argv)
+ * stays the same, so a service manager does not notice. Returns only if that fails. */
+static void restart_process(char **argv)
 {
-    log_report_repeats(true);
+    log_report_repeats(/* at_exit */ true);
     execv("/proc/self/exe", argv); /* no descriptors leak: all files are opened with O_CLOEXEC */
     log_error("lethed", "cannot start again", "detail=%s", strerror(errno));
 }
 
-/* Ends the process, or restarts it, when the node cannot continue. arg is argv. May run on any thread. */
+/* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
+    /* ERR_REPLACED: after a restore, this node has met the other cluster, and must give way to it. Only an operator
+     * can help, so exit with the code after which systemd does not restart the node. */
     if (err == ERR_REPLACED)
-        _exit(LETHED_BAD_CONFIG); /* only an operator can help, so systemd does not restart the node */
+        _exit(LETHED_BAD_CONFIG);
+
+    /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. */
     if (err == ERR_REOPEN) {
         log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
                   LOG_QUOTED(text));
-        start_again(arg);
+        restart_process(arg);
     }
 
     log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err), LOG_QUOTED(text));
@@ -123,11 +137,12 @@ static void notify_manager(const char *text)
 }
 
 /* Runs the main thread until a signal asks it to stop: handles reloads, and does the periodic checks. */
-static void wait_for_stop(struct signal_source *signals, struct running *running)
+static void serve_until_stop_signal(struct signal_source *signals, struct running *running)
 {
     bool is_announced = false;
     while (true) {
-        /* A restored node may yet find its old cluster and exit. 'systemctl start' must then fail. */
+        /* Announce that the node is ready, but not while a restored node is still asking whether its old cluster
+         * runs. It exits if so, and 'systemctl start' must then fail. */
         if (!is_announced && !node_is_asking(running->node)) {
             log_info("lethed", "serving", "http=%s node=%u", http_address(running->http),
                      (unsigned)node_self(running->node));
@@ -135,11 +150,13 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
             is_announced = true;
         }
 
-        enum signal_event event = signal_wait(signals, is_announced ? REPEATS_MS : ASKING_MS);
+        enum signal_event event = signal_wait(signals, is_announced ? PERIODIC_CHECK_MS : READY_POLL_MS);
         if (event == SIGNAL_STOP)
             return;
 
-        log_report_repeats(false);
+        /* The periodic work: log how many repeated lines were left out, answer requests that ask whether a restart
+         * would succeed, and load changed tokens and TLS certificates. A reload loads these files itself. */
+        log_report_repeats(/* at_exit */ false);
         restart_check_if_asked(running);
         if (event != SIGNAL_RELOAD) {
             reload_changed_files(running);
@@ -154,7 +171,7 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
 
 /* A watchdog that ends the process if the shutdown takes too long. A thread that waits for a hung disk cannot be
  * interrupted, and nothing that it uses can be freed. For the data, such an exit is the same as a kill. */
-struct stop_limit {
+struct stop_watchdog {
     struct thread thread;
     struct mutex lock;
     struct cond stopped;
@@ -164,29 +181,32 @@ struct stop_limit {
     uint32_t seconds;
 };
 
-static void stop_limit_run(void *arg)
+/* The watchdog's thread: waits until the shutdown has finished, and ends the process if its seconds run out first.
+ * arg is the struct stop_watchdog. */
+static void watchdog_run(void *arg)
 {
-    struct stop_limit *limit = arg;
-    mutex_lock(&limit->lock);
-    for (; !limit->has_stopped && limit->seconds > 0; limit->seconds--)
-        cond_wait_for(&limit->stopped, &limit->lock, 1000);
+    struct stop_watchdog *watchdog = arg;
+    mutex_lock(&watchdog->lock);
+    for (; !watchdog->has_stopped && watchdog->seconds > 0; watchdog->seconds--)
+        cond_wait_for(&watchdog->stopped, &watchdog->lock, 1000);
 
-    if (!limit->has_stopped) {
+    if (!watchdog->has_stopped) {
         log_error("lethed", "the stop takes too long, exiting", "detail=%s",
                   LOG_QUOTED("a thread has not ended: the data disk may hang, or be slow"));
         _exit(LETHED_FATAL);
     }
-    mutex_unlock(&limit->lock);
+    mutex_unlock(&watchdog->lock);
 }
 
-/* Stops the HTTP server and the node. Also works after a start that has failed. */
-static void stop(struct running *running)
+/* Stops the HTTP server and the node, under a watchdog that ends the process if they hang. Also works after a start
+ * that has failed. */
+static void stop_http_and_node(struct running *running)
 {
     uint32_t timeout_ms = (uint32_t)running->config->node_stop_timeout_ms;
-    struct stop_limit limit = {.seconds = (timeout_ms + STOP_GRACE_MS) / 1000};
-    mutex_init(&limit.lock);
-    cond_init(&limit.stopped);
-    if (thread_start(&limit.thread, "lethe-stop", stop_limit_run, &limit) != OK)
+    struct stop_watchdog watchdog = {.seconds = (timeout_ms + STOP_GRACE_MS) / 1000};
+    mutex_init(&watchdog.lock);
+    cond_init(&watchdog.stopped);
+    if (thread_start(&watchdog.thread, "lethe-stop", watchdog_run, &watchdog) != OK)
         log_warn("lethed", "cannot limit the time of the stop");
 
     /* The HTTP server stops first, because its open requests still need the node. */
@@ -194,17 +214,19 @@ static void stop(struct running *running)
     config_view_free(running->config_view);
     node_stop(running->node, timeout_ms);
 
-    mutex_lock(&limit.lock);
-    limit.has_stopped = true;
-    mutex_unlock(&limit.lock);
-    cond_signal(&limit.stopped);
-    thread_join(&limit.thread);
-    cond_done(&limit.stopped);
-    mutex_done(&limit.lock);
+    /* The shutdown has finished in time: end the watchdog. */
+    mutex_lock(&watchdog.lock);
+    watchdog.has_stopped = true;
+    mutex_unlock(&watchdog.lock);
+    cond_signal(&watchdog.stopped);
+    thread_join(&watchdog.thread);
+    cond_done(&watchdog.stopped);
+    mutex_done(&watchdog.lock);
 }
 
-/* Starts the node. If the data directory belongs to another cluster, and this node has no members, adopts that
- * cluster's name and slot count, and tries again. */
+/* Starts the node. If the data directory belongs to another cluster, and 'cluster.members' is empty, takes the
+ * cluster's name and slot count from the directory, and tries again. members: space for NODE_MEMBERS_MAX, which the
+ * node's options borrow. */
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);
@@ -214,21 +236,22 @@ static enum err start_node(struct running *running, struct node_member *members,
     if (err != ERR_WRONG_IDENTITY || !setup_take_cluster(running->config))
         return err;
 
+    /* The configuration has changed, so rebuild what GET /v1/admin/config shows. */
     config_view_free(running->config_view);
-    running->config_view = config_view_new(running->config, NULL);
+    running->config_view = config_view_new(running->config, /* next */ NULL);
     options = setup_node(running->config, members);
     return node_start(&options, &running->node, why);
 }
 
 /* Runs the daemon until it is stopped. Returns the exit code. */
-static int run(int argc, char **argv, struct config *config)
+static int run_daemon(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
     struct node_member members[NODE_MEMBERS_MAX] = {{0}};
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
-    running.config_view = config_view_new(config, NULL);
+    running.config_view = config_view_new(config, /* next */ NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(config->warnings.items[i]));
@@ -237,8 +260,8 @@ static int run(int argc, char **argv, struct config *config)
     if (process_allows_core_files())
         log_warn("lethed", "LETHE_CORE_FILES is set: a core file would keep messages that no purge reaches");
 
-    /* The order matters. The files are stamped before they are read, so that no change is missed. Signals are
-     * blocked before any thread starts, because threads inherit that. */
+    /* The order matters. The state of the token and TLS files is noted before they are read, so that no later change
+     * is missed. Signals are blocked before any thread starts, because threads inherit that. */
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
     if (err == OK && log_start_writer() != OK)
@@ -255,16 +278,16 @@ static int run(int argc, char **argv, struct config *config)
     }
 
     if (err == OK) {
-        wait_for_stop(&signals, &running);
+        serve_until_stop_signal(&signals, &running);
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);
     } else {
         log_error("lethed", "cannot start", "code=%s detail=%s", err_slug(err), LOG_QUOTED(why.text));
     }
 
-    stop(&running);
+    stop_http_and_node(&running);
     signal_close(&signals);
-    log_report_repeats(true);
+    log_report_repeats(/* at_exit */ true);
     if (err == OK)
         log_info("lethed", "stopped");
     log_stop_writer();
@@ -286,9 +309,9 @@ int main(int argc, char **argv)
         return LETHED_BAD_CONFIG;
     }
 
-    (void)crash_install("lethed", LETHE_VERSION); /* a sanitizer keeps its own reports */
-    (void)umask(077); /* the data files contain message payloads, so only this user may read them */
-    failpoint_start();
+    (void)crash_install("lethed", LETHE_VERSION); /* fails only under a sanitizer, which reports crashes itself */
+    (void)umask(077);  /* the data files contain message payloads, so only this user may read them */
+    failpoint_start(); /* does nothing except in the builds for tests that inject faults */
     limit_allocator();
 
     if (argc > 1 && strcmp(argv[1], "dump") == 0)
@@ -301,9 +324,9 @@ int main(int argc, char **argv)
     if (config_load(argc, argv, environ, &config, &action, &why) != OK)
         fprintf(stderr, "lethed: %s\n", why.text);
     else if (action == CONFIG_RUN)
-        code = run(argc, argv, &config);
+        code = run_daemon(argc, argv, &config);
     else
-        code = answer(&config, action);
+        code = run_printing_action(&config, action);
     config_done(&config);
     return code;
 }

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements reload.h. A reload validates the configuration, tokens and TLS certificates before it applies any of
- * them. Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops. */
+ * them. Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops.
+ *
+ * Terms: A set is files that are valid only together: the tokens file, the TLS files of HTTP, or the TLS files of
+ * the cluster. Its stamp is a hash of their inodes, sizes and change times, so a new stamp means that a file has
+ * changed. The sets are polled every second. A struct file_watch has the stamps of a set: of the files in use, of
+ * those seen at the last poll, and of the last ones whose failure was logged. */
 #include "reload.h"
 
 #include "base/alloc.h"
@@ -12,7 +17,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static const char *text_of(const struct config *config, enum config_option option, struct arena *texts)
+/* Returns the value of an option as text, allocated in `texts`. */
+static const char *option_text(const struct config *config, enum config_option option, struct arena *texts)
 {
     struct buf value = BUF_INIT;
     config_value_text(config, option, &value);
@@ -31,10 +37,10 @@ struct config_view *config_view_new(const struct config *config, const struct co
         bool needs_restart = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
         config_view->values[i] = (struct http_config_value){
             .key = config_key(option),
-            .value = text_of(config, option, &config_view->texts),
+            .value = option_text(config, option, &config_view->texts),
             .source = config_source_name(config->sources[i]),
             .is_reloadable = config_is_reloadable(option),
-            .after_restart = needs_restart ? text_of(next, option, &config_view->texts) : NULL};
+            .after_restart = needs_restart ? option_text(next, option, &config_view->texts) : NULL};
     }
     return config_view;
 }
@@ -51,7 +57,7 @@ void config_view_free(struct config_view *config_view)
  * `configured` has the values that a restart would give to the other options. */
 static void log_changes(const struct config *before, const struct config *after, const struct config *configured)
 {
-    unsigned changed = 0, waiting = 0;
+    unsigned changed = 0, not_reloadable = 0;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
         struct buf value = BUF_INIT;
@@ -62,14 +68,14 @@ static void log_changes(const struct config *before, const struct config *after,
             changed++;
         } else if (!config_is_reloadable(option) && !config_is_equal(after, configured, option)) {
             log_warn("lethed", "option not changed: it cannot be reloaded", "option=%s", config_key(option));
-            waiting++;
+            not_reloadable++;
         }
         buf_done(&value);
     }
 
     for (size_t i = 0; i < configured->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(configured->warnings.items[i]));
-    log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, waiting);
+    log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, not_reloadable);
 }
 
 /* ---- tokens and TLS certificates ------------------------------------------------------------------ */
@@ -88,7 +94,8 @@ static uint64_t add_stamp(uint64_t stamp, const char *path)
 
 static uint64_t stamp_of(const struct config *config, enum file_set set)
 {
-    const char *const paths[FILE_SETS][5] = {
+    enum { PATHS_MAX = 4 }; /* each list has one more item: the NULL that ends it */
+    const char *const paths[FILE_SETS][PATHS_MAX + 1] = {
         [FILES_TOKENS] = {config->tokens_file},
         [FILES_HTTP_TLS] = {config->tls_certificate, config->tls_key},
         [FILES_CLUSTER_TLS] = {config->cluster_tls_authority, config->cluster_tls_certificate, config->cluster_tls_key,
@@ -100,6 +107,7 @@ static uint64_t stamp_of(const struct config *config, enum file_set set)
     return stamp;
 }
 
+/* Makes the module that uses a set of files read it again. After an error, the old content stays in use. */
 static enum err load_set(struct running *running, enum file_set set, struct why *why)
 {
     if (set == FILES_TOKENS)
@@ -109,9 +117,9 @@ static enum err load_set(struct running *running, enum file_set set, struct why 
     return node_reload(running->node, why);
 }
 
-/* Loads a set of files, and records its stamp. The stamp is taken first, so that the next poll notices a change that
- * happens during the load. */
-static enum err take_set(struct running *running, enum file_set set, struct why *why)
+/* Loads a set of files, and records its stamp as the one in use. The stamp is taken first, so that the next poll
+ * notices a change that happens during the load. */
+static enum err load_and_stamp_set(struct running *running, enum file_set set, struct why *why)
 {
     uint64_t stamp = stamp_of(running->config, set);
     enum err err = load_set(running, set, why);
@@ -129,7 +137,7 @@ void reload_watch_files(struct running *running)
 }
 
 /* Polls one set of files, and loads it if it has changed. Returns an error while the changed files cannot be used. */
-static enum err follow_set(struct running *running, enum file_set set, struct why *why)
+static enum err poll_set(struct running *running, enum file_set set, struct why *why)
 {
     enum { CHANGES_MAX = 5 };
     struct file_watch *watch = &running->watches[set];
@@ -141,10 +149,10 @@ static enum err follow_set(struct running *running, enum file_set set, struct wh
         return OK;
     /* Load the files only if they are unchanged since the last poll: a half-written token file may look valid. */
     if (watch->changes == 0)
-        return take_set(running, set, why);
+        return load_and_stamp_set(running, set, why);
 
-    /* The files are still changing. That is an error only if the previous ones were invalid, or if it takes too
-     * long. */
+    /* The files are still changing. That is an error only if the previous version was invalid (its failure was
+     * reported), or if they have changed at more than CHANGES_MAX polls in a row. */
     bool has_failed = watch->reported != watch->in_use;
     if (has_failed || watch->changes > CHANGES_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
@@ -153,51 +161,52 @@ static enum err follow_set(struct running *running, enum file_set set, struct wh
 
 void reload_changed_files(struct running *running)
 {
-    static const char *const options[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
+    static const char *const option_names[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
     struct buf detail = BUF_INIT;
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         struct file_watch *watch = &running->watches[set];
         struct why why = {0};
-        if (follow_set(running, set, &why) == OK)
+        if (poll_set(running, set, &why) == OK)
             continue;
 
         buf_printf(&detail, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
-                   detail.len > 0 ? "; " : "", options[set], why.text);
+                   detail.len > 0 ? "; " : "", option_names[set], why.text);
 
         /* Log each version of the files once, and only when it has stopped changing. */
         if (watch->changes > 0 || watch->seen == watch->reported)
             continue;
         watch->reported = watch->seen;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
-                  options[set], LOG_QUOTED(why.text));
+                  option_names[set], LOG_QUOTED(why.text));
     }
 
+    /* Raise the alarm if any set has failed, and end it otherwise. */
     node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
     buf_done(&detail);
 }
 
 /* ---- applying ------------------------------------------------------------------------------------- */
 
-/* Loads all sets of files. take_set applies a set immediately, so all are validated first, to avoid a partial
+/* Loads all sets of files. A set is in use as soon as it is loaded, so all are validated first, to avoid a partial
  * reload. */
-static enum err take_files(struct running *running, struct why *why)
+static enum err load_all_sets(struct running *running, struct why *why)
 {
     enum err err = setup_check_files(running->config, SETUP_ALLOW_EXPIRED, why);
     if (err == OK)
-        err = take_set(running, FILES_CLUSTER_TLS, why);
+        err = load_and_stamp_set(running, FILES_CLUSTER_TLS, why);
     if (err == OK)
-        err = take_set(running, FILES_TOKENS, why);
+        err = load_and_stamp_set(running, FILES_TOKENS, why);
     if (err == OK)
-        err = take_set(running, FILES_HTTP_TLS, why);
+        err = load_and_stamp_set(running, FILES_HTTP_TLS, why);
     return err;
 }
 
 /* Applies running->config to the node and the HTTP server: first the files, then the options. */
-static enum err take(struct running *running, struct why *why)
+static enum err apply_config(struct running *running, struct why *why)
 {
     struct http_options http = setup_http(running->config);
-    struct node_options node = setup_node(running->config, NULL);
-    enum err err = take_files(running, why);
+    struct node_options node = setup_node(running->config, /* members */ NULL);
+    enum err err = load_all_sets(running, why);
     if (err != OK)
         return err;
 
@@ -205,8 +214,9 @@ static enum err take(struct running *running, struct why *why)
     return node_tune(running->node, &node, why);
 }
 
-/* Updates what GET /v1/admin/config shows. The HTTP server borrows the old view until it has the new one. */
-static void show(struct running *running, const struct config *configured)
+/* Updates what GET /v1/admin/config shows. configured: the configuration that a restart would apply. The HTTP server
+ * borrows the old view until it has the new one. */
+static void update_config_view(struct running *running, const struct config *configured)
 {
     struct config_view *before = running->config_view;
     running->config_view = config_view_new(running->config, configured);
@@ -223,7 +233,7 @@ void reload(struct running *running)
     if (err == OK) {
         /* Swap the reloadable options. `fresh` then has their old values, for the rollback below. */
         config_exchange_reloadable(running->config, &fresh);
-        err = take(running, &why);
+        err = apply_config(running, &why);
         if (err != OK)
             config_exchange_reloadable(running->config, &fresh);
     }
@@ -238,6 +248,6 @@ void reload(struct running *running)
 
     /* `fresh` has the old values of the reloadable options, and the newly configured values of the others. */
     log_changes(&fresh, running->config, &fresh);
-    show(running, &fresh);
+    update_config_view(running, &fresh);
     config_done(&fresh);
 }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements restart.h. The checks follow the steps of a start: the configuration, the files that it names, the data
- * directory, and the addresses. */
+/* Checks whether this running node could start again with its present files, without applying anything. The checks
+ * follow the steps of a start: the configuration, the files that it names, the data directory, and the addresses.
+ *
+ * `now` is the configuration in use, and `next` the one that a start would read. The members are the nodes in
+ * 'cluster.members'; a node without members runs alone. */
 #include "restart.h"
 
 #include "http/server/listen.h"
@@ -25,7 +28,7 @@ static bool is_same_directory(const char *a, const char *b)
 
 /* Checks that a start with the configuration `next` would accept the data directory in use. The directory records
  * the cluster and the node that it belongs to, and a start refuses any other. */
-static enum err check_identity(const struct config *now, const struct config *next, struct why *why)
+static enum err check_data_dir(const struct config *now, const struct config *next, struct why *why)
 {
     static const enum config_option recorded[] = {CONFIG_OPTION_cluster_id, CONFIG_OPTION_slot_count,
                                                   CONFIG_OPTION_name};
@@ -34,7 +37,8 @@ static enum err check_identity(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* A node without members may change its name, and takes the rest from its data. */
+    /* A node without members may change its name, and takes the cluster's name and slot count from its data
+     * directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)
@@ -61,14 +65,16 @@ static void get_listen_options(const struct config *config, struct listen_option
     ret[2] = (struct listen_option){"cluster.listen", config->members_count > 0 ? config->cluster_listen : ""};
 }
 
+/* Returns the port of "host:port", or 0 if the address is empty. */
 static unsigned long port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
     return colon == NULL ? 0 : strtoul(colon + 1, NULL, 10);
 }
 
-/* Checks that a new address can be used, by listening on it for a moment. A port that this process holds now will be
- * free after it stops. For such a port, only the host is tried, with any free port. */
+/* Checks that a new address can be used, by listening on it for a moment. in_use: the LISTEN_OPTIONS addresses of
+ * this process. Their ports are taken now, but will be free after it stops. For such a port, only the host is tried,
+ * with port 0, which means any free port. */
 static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
 {
     char address[LISTEN_ADDRESS_SIZE], bound[LISTEN_ADDRESS_SIZE];
@@ -88,9 +94,9 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
-/* Checks that no other address has the port of wanted[at]. The hosts are not compared, because two can be the same
- * without looking so: 0.0.0.0, localhost and 127.0.0.1. */
-static enum err check_port_is_own(const struct listen_option *wanted, size_t at, struct why *why)
+/* Checks that none of the other LISTEN_OPTIONS addresses in `wanted` has the port of wanted[at]. The hosts are not
+ * compared, because two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
+static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {
     unsigned long port = port_of(wanted[at].address);
     for (size_t i = 0; i < LISTEN_OPTIONS; i++)
@@ -110,7 +116,7 @@ static enum err check_addresses(const struct config *now, const struct config *n
     for (size_t i = 0; i < LISTEN_OPTIONS && err == OK; i++) {
         if (wanted[i].address[0] == '\0' || strcmp(wanted[i].address, in_use[i].address) == 0)
             continue;
-        err = check_port_is_own(wanted, i, why);
+        err = check_port_is_unique(wanted, i, why);
         if (err == OK)
             err = try_listen(wanted[i], in_use, why);
     }
@@ -119,6 +125,8 @@ static enum err check_addresses(const struct config *now, const struct config *n
 
 /* ---- the check ----------------------------------------------------------------------------------- */
 
+/* Reads the configuration again, and returns the first error that it would cause at a start. An expired TLS
+ * certificate counts too: the node would start with it, but its peers or clients would refuse it. */
 static enum err check_restart(const struct running *running, struct why *why)
 {
     struct config next;
@@ -127,7 +135,7 @@ static enum err check_restart(const struct running *running, struct why *why)
     if (err == OK)
         err = setup_check_files(&next, SETUP_REFUSE_EXPIRED, why);
     if (err == OK)
-        err = check_identity(running->config, &next, why);
+        err = check_data_dir(running->config, &next, why);
     if (err == OK)
         err = check_addresses(running->config, &next, why);
     config_done(&next);

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* lethed restore: the command line of src/restore. It shows up to which time the sources reach, asks for
- * confirmation before it writes, and then says that the result is complete or lists what is lost. */
+ * confirmation before it writes, and then says that the result is complete or lists what is lost.
+ *
+ * Terms: A source is a backup file, a folder of them, or the data directory of a stopped node. A slot is a shard of
+ * the data. An undo is a restore that takes back the deletes that the operator names. A legal hold protects channels
+ * from all deletes, also from expiry. A job deletes messages in many channels. A seq is the number of a message in
+ * its channel. */
 #include "lethed.h"
 #include "restore/restore.h"
 #include "sys/clock.h"
@@ -31,7 +36,8 @@ struct arguments {
 
 static volatile sig_atomic_t is_interrupted;
 
-/* Adds a source. --from is not a FLAG_LIST, because that splits at commas, which a path may contain. */
+/* Handles one --from: adds the path of a source. --from is not a FLAG_LIST, because that splits at commas, which a
+ * path may contain. */
 static enum err add_path(const struct flag *flag, const char *text, struct why *why)
 {
     struct arguments *arguments = flag->target;
@@ -46,16 +52,19 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
+/* Handles one --undo: adds the id of a delete or a job. */
 static enum err add_undo(const struct flag *flag, const char *text, struct why *why)
 {
     return undo_ids_add(flag->target, bytes_of_string(text), why);
 }
 
+/* Handles --undo-from: adds the ids in the file whose path is `text`. */
 static enum err add_undo_file(const struct flag *flag, const char *text, struct why *why)
 {
     return undo_ids_add_file(flag->target, text, why);
 }
 
+/* Handles --hold: stores the name of the legal hold, and checks it. */
 static enum err set_hold(const struct flag *flag, const char *text, struct why *why)
 {
     struct bytes *hold = flag->target;
@@ -63,9 +72,10 @@ static enum err set_hold(const struct flag *flag, const char *text, struct why *
     return hold_check_name(*hold, why);
 }
 
-/* Parses the command line. The result and *ret_code are those of subcommand_parse. Arguments that are not flags are
- * sources too, so that a shell pattern such as backups/x-* can follow --from. */
-static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
+/* Parses the command line into *to. Returns false if it has printed the help or an error; the program then exits
+ * with *ret_code. Arguments that are not flags are sources too, so that a shell pattern such as backups/x-* can
+ * follow --from. */
+static bool parse_arguments(int argc, char **argv, struct arguments *to, int *ret_code)
 {
     /* clang-format off */
     const struct flag flags[] = {
@@ -98,12 +108,13 @@ static bool parse(int argc, char **argv, struct arguments *to, int *ret_code)
     if (to->paths_count == 0 || !has_data_dir)
         err = why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
     for (size_t i = 0; err == OK && i < words.count; i++)
-        err = add_path(&flags[0], items[i], &why);
+        err = add_path(/* --from */ &flags[0], items[i], &why);
     if (err != OK)
         *ret_code = subcommand_refuse(argv[0], why.text);
     return err == OK;
 }
 
+/* Only notes the signal. on_progress then stops the restore. */
 static void on_signal(int number)
 {
     (void)number;
@@ -117,12 +128,15 @@ static void catch_signals(void)
     const struct sigaction action = {.sa_handler = on_signal};
     (void)sigaction(SIGINT, &action, NULL);
     (void)sigaction(SIGTERM, &action, NULL);
-    if (signal(SIGHUP, SIG_IGN) != SIG_IGN) /* keep SIGHUP ignored under nohup */
+
+    /* signal() returns the old handler. If SIGHUP was ignored, as under nohup, it stays so. */
+    if (signal(SIGHUP, SIG_IGN) != SIG_IGN)
         (void)sigaction(SIGHUP, &action, NULL);
     (void)signal(SIGPIPE, SIG_IGN);
 }
 
-/* Shows the progress every PROGRESS_MS. Returns false, which stops the restore, after a signal. */
+/* The restore calls this often while it works. Shows the progress every PROGRESS_MS. Returns false, which stops the
+ * restore, after a signal. */
 static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg)
 {
     static const char *const verbs[] = {
@@ -146,6 +160,7 @@ struct time_text {
     char text[CLOCK_TEXT_SIZE];
 };
 
+/* Formats a wall-clock time. The struct lets a caller use the text as an argument of printf, without a buffer. */
 static struct time_text time_text(uint64_t time_ms)
 {
     struct time_text ret;
@@ -158,7 +173,7 @@ static const char *plural(uint64_t count)
     return count == 1 ? "" : "s";
 }
 
-/* Prints a line such as "Lost: no source has slots 1, 4-6." */
+/* Prints `text` and a set of slots as a line such as "Lost: all channels of slots 1, 4-6." */
 static void print_slots(const char *text, const struct ranges *slots)
 {
     bool is_one_slot = slots->count == 1 && slots->items[0].start == slots->items[0].end;
@@ -208,6 +223,7 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
 
+/* Prints one line for each thing that the result lacks, and nothing if it is complete. */
 static void print_losses(const struct restore_report *report)
 {
     if (report->empty_slots.count > 0)
@@ -225,7 +241,8 @@ static void print_losses(const struct restore_report *report)
         print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
 }
 
-/* Decides whether the restore may finish, now that its losses are known. */
+/* The restore calls this when all slots are written. Prints the result of the undo and the losses. If there are
+ * losses that the operator has not accepted, returns an error, and the restore then removes what it has written. */
 static enum err on_report(const struct restore_report *report, void *arg, struct why *why)
 {
     const struct arguments *arguments = arg;
@@ -240,6 +257,7 @@ static enum err on_report(const struct restore_report *report, void *arg, struct
     return OK;
 }
 
+/* Prints the summary of a successful restore, and what the operator has to do next. */
 static void print_report(const struct arguments *arguments, const struct restore_target *target,
                          const struct restore_report *report)
 {
@@ -266,7 +284,7 @@ static void print_report(const struct arguments *arguments, const struct restore
 }
 
 /* Shows the plan, asks for confirmation, and writes the new data directory. */
-static enum err run(const struct arguments *arguments, struct restore *restore, struct why *why)
+static enum err confirm_and_restore(const struct arguments *arguments, struct restore *restore, struct why *why)
 {
     const struct restore_plan *plan = restore_plan(restore);
     if (plan->missing.count > 0)
@@ -318,7 +336,7 @@ int lethed_restore(int argc, char **argv)
     struct restore *restore = NULL;
     struct why why = {0};
     int code = LETHED_OK;
-    if (!parse(argc, argv, &arguments, &code)) {
+    if (!parse_arguments(argc, argv, &arguments, &code)) {
         undo_ids_done(&arguments.undo);
         return code;
     }
@@ -341,7 +359,7 @@ int lethed_restore(int argc, char **argv)
     if (err == OK)
         err = restore_begin(&options, &restore, &why);
     if (err == OK)
-        err = run(&arguments, restore, &why);
+        err = confirm_and_restore(&arguments, restore, &why);
 
     restore_free(restore);
     restore_sources_done(&sources);

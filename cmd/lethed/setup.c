@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements setup.h: passes the configuration to the log, node and HTTP modules. */
+/* Implements setup.h: converts the configuration to the options of the logger, the node and the HTTP server, and
+ * checks the files that it names. An option that is not set is an empty string. The members are the nodes in
+ * 'cluster.members'; a node without members runs alone. */
 #include "setup.h"
 
 #include "base/alloc.h"
@@ -24,19 +26,22 @@ void setup_log(const struct config *config)
     assert(is_known); /* config_load has validated the values */
     log_set(level, format);
 
+    /* Each item of log_modules has the form MODULE=LEVEL; config_load has validated that. */
     log_reset_modules();
     for (size_t i = 0; i < config->log_modules.count; i++) {
         char module[32] = "";
         const char *item = config->log_modules.items[i];
-        const char *word = strchr(item, '=');
-        assert(word != NULL && (size_t)(word - item) < sizeof(module)); /* config_load has validated the item */
-        memcpy(module, item, (size_t)(word - item));
-        is_known = log_level_parse(word + 1, &level);
+        const char *equals_sign = strchr(item, '=');
+        assert(equals_sign != NULL && (size_t)(equals_sign - item) < sizeof(module));
+        memcpy(module, item, (size_t)(equals_sign - item));
+        is_known = log_level_parse(equals_sign + 1, &level);
         assert(is_known);
         log_set_module(module, level);
     }
 }
 
+/* Returns the HTTP address that this node announces: the advertised one if it is set, and otherwise the one it
+ * listens on. */
 static const char *http_address_of(const struct config *config)
 {
     return config->http_advertise[0] != '\0' ? config->http_advertise : config->listen;
@@ -48,6 +53,8 @@ void setup_members(const struct config *config, struct node_member *members)
         const struct config_member *from = &config->members[i];
         bool is_self = strcmp(from->name, config->name) == 0;
         bool is_advertised = is_self && config->cluster_advertise[0] != '\0';
+
+        /* The configuration has the HTTP address and an advertised address only of this node. */
         memcpy(members[i].name, from->name, sizeof(members[i].name));
         snprintf(members[i].address, sizeof(members[i].address), "%s",
                  is_advertised ? config->cluster_advertise : from->address);
@@ -69,6 +76,7 @@ bool setup_take_cluster(struct config *config)
     if (store_open(&options, &store, NULL) != OK)
         return false; /* the caller reports why the node could not open it */
 
+    /* Replace only the values that are defaults. What the operator has set stays. */
     const struct store_identity *identity = store_identity(store);
     if (config->sources[CONFIG_OPTION_cluster_id] == CONFIG_DEFAULT) {
         free((char *)config->cluster_id);
@@ -80,13 +88,17 @@ bool setup_take_cluster(struct config *config)
     return true;
 }
 
+/* CONFIG_TABLE(NODE, HTTP, MAIN) calls one of its three arguments for each option, depending on the module that uses
+ * it. COPY copies that option from `config` to the field of the same name in `options`. */
 #define COPY(field, ...) options.field = config->field;
 
 struct node_options setup_node(const struct config *config, const struct node_member *members)
 {
     struct node_options options;
     node_options_init(&options);
-    CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP)
+    CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP) /* copies each option of the node to the field of the same name */
+
+    /* These are not in the table, or are derived from it. A node without members does not listen for other nodes. */
     options.buffer_bytes = config->buffer_bytes;
     options.store_threads = config->store_threads;
     options.members = members;
@@ -94,6 +106,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
     snprintf(options.http_address, sizeof(options.http_address), "%s", http_address_of(config));
 
+    /* The hard limit of free disk space is at most half of the soft limit. */
     if (options.disk_hard_free_bytes > options.disk_soft_free_bytes / 2)
         options.disk_hard_free_bytes = options.disk_soft_free_bytes / 2;
     return options;
@@ -103,10 +116,11 @@ struct http_options setup_http(const struct config *config)
 {
     struct http_options options;
     http_options_init(&options);
-    CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP)
+    CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP) /* copies each option of the server to the field of the same name */
     return options;
 }
 
+/* Checks that the tokens file is valid, by loading it and dropping the result. */
 static enum err check_tokens(const struct config *config, struct why *why)
 {
     struct tokens *tokens = NULL;
@@ -117,6 +131,8 @@ static enum err check_tokens(const struct config *config, struct why *why)
     return err;
 }
 
+/* Checks that the TLS files for connections between nodes can be loaded. `expired` says whether an expired
+ * certificate is an error. */
 static enum err check_cluster_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
     const struct net_tls_files files = {config->cluster_tls_authority, config->cluster_tls_certificate,
@@ -131,6 +147,8 @@ static enum err check_cluster_tls(const struct config *config, enum setup_expire
     return err;
 }
 
+/* Checks that the TLS certificate and key of the HTTP server can be loaded. `expired` says whether an expired
+ * certificate is an error. */
 static enum err check_http_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
     struct tls *tls = NULL;

@@ -17,6 +17,7 @@ void setup_members(const struct config *config, struct node_member *members);
 bool setup_take_cluster(struct config *config);
 /* The returned options borrow the strings of config, and the array members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
+/* The returned options borrow the strings of config. */
 struct http_options setup_http(const struct config *config);
 
 /* A node starts with an expired TLS certificate, but its peers or its clients then refuse it. */

@@ -6,7 +6,10 @@
  * With --file, adds the line to the file and prints the token. Otherwise prints the line on standard
  * output and the token on standard error. --stdin reads an existing token.
  *
- * A name that the file already has gets a further secret. --revoke-old ends such a rotation. */
+ * A name that the file already has gets a further secret. --revoke-old ends such a rotation.
+ *
+ * A token is the secret with which a client authenticates. Its line in the file has its name, its roles and only a
+ * hash of the secret. */
 #include "http/request/tokens.h"
 #include "lethed.h"
 #include "sys/file.h"
@@ -18,8 +21,9 @@ struct token_options {
     bool from_stdin, revokes_old;
 };
 
-/* Parses the command line. The result and *ret_code are those of subcommand_parse. */
-static bool parse(int argc, char **argv, struct token_options *options, int *ret_code)
+/* Parses the command line into *options. Returns false if it has printed the help or an error; the program then
+ * exits with *ret_code. */
+static bool parse_arguments(int argc, char **argv, struct token_options *options, int *ret_code)
 {
     /* clang-format off */
     const struct flag flags[] = {
@@ -35,7 +39,7 @@ static bool parse(int argc, char **argv, struct token_options *options, int *ret
         "       lethed token --name NAME --file FILE --revoke-old\n\n"
         "Creates an access token and its line for auth.tokens_file. The token is shown only once.\n"
         "To rotate a token, create another one with the same name and roles. Later, revoke the old one.\n",
-        flags, ARRAY_LEN(flags), NULL};
+        flags, ARRAY_LEN(flags), .words = NULL};
     return subcommand_parse(&command, argc, argv, ret_code);
 }
 
@@ -56,14 +60,16 @@ static enum err read_token(char *ret_token, size_t size, struct why *why)
  * user may think that the new secret replaces the old one, or may have used the name of another application. */
 static void warn_of_old_secrets(const char *path, struct bytes text, const char *name)
 {
+    /* If the text gets shorter without the name's older secrets, there are some. The result is not used otherwise. */
     struct buf kept = BUF_INIT;
     if (tokens_drop_old_secrets(path, text, name, &kept, NULL) == OK && kept.len < text.len)
         fprintf(stderr, "lethed token: '%s' has an older secret, which stays valid until --revoke-old\n", name);
     buf_done(&kept);
 }
 
-/* Adds a line to the file, unless the result would be invalid. */
-static enum err add_line(const char *path, const char *name, struct bytes line, struct why *why)
+/* Appends the line of the token `name` to the tokens file, which is created if it is missing. Changes nothing if the
+ * result would be invalid. */
+static enum err add_line_to_file(const char *path, const char *name, struct bytes line, struct why *why)
 {
     struct buf text = BUF_INIT;
     struct tokens *tokens = NULL;
@@ -85,10 +91,10 @@ static enum err add_line(const char *path, const char *name, struct bytes line, 
 }
 
 /* Creates a token, or reads one, and stores or prints its line. */
-static enum err create(const struct token_options *options, struct why *why)
+static enum err create_token(const struct token_options *options, struct why *why)
 {
     struct buf line = BUF_INIT;
-    char token[TOKEN_MAX_BYTES + 2] = "";
+    char token[TOKEN_MAX_BYTES + 2] = ""; /* one byte more, so that a token that is too long is noticed, and a NUL */
     enum err err = OK;
     if (options->from_stdin) {
         err = read_token(token, sizeof(token), why);
@@ -99,7 +105,7 @@ static enum err create(const struct token_options *options, struct why *why)
     }
 
     if (err == OK && options->file != NULL)
-        err = add_line(options->file, options->name, buf_bytes(&line), why);
+        err = add_line_to_file(options->file, options->name, buf_bytes(&line), why);
     if (err == OK && options->file == NULL && fwrite(line.data, 1, line.len, stdout) != line.len)
         err = why_set(why, ERR_IO, "cannot write to standard output");
     buf_done(&line);
@@ -112,6 +118,7 @@ static enum err create(const struct token_options *options, struct why *why)
     return err;
 }
 
+/* Removes from the tokens file all secrets of `name` except the one that was added last. */
 static enum err revoke_old(const char *path, const char *name, struct why *why)
 {
     struct buf text = BUF_INIT, kept = BUF_INIT;
@@ -119,7 +126,7 @@ static enum err revoke_old(const char *path, const char *name, struct why *why)
     if (err == OK)
         err = tokens_drop_old_secrets(path, buf_bytes(&text), name, &kept, why);
 
-    /* Whoever wants to revoke a leaked secret must learn that it is still valid. */
+    /* If nothing was removed, fail: whoever wants to revoke a leaked secret must learn that it is still valid. */
     if (err == OK && kept.len == text.len)
         err = why_set(why, ERR_BAD_PARAMETER,
                       "'%s' has only one secret, which stays valid: add a new one first, or remove its line", name);
@@ -135,7 +142,7 @@ int lethed_token(int argc, char **argv)
 {
     struct token_options options = {0};
     int code = LETHED_OK;
-    if (!parse(argc, argv, &options, &code))
+    if (!parse_arguments(argc, argv, &options, &code))
         return code;
 
     if (options.revokes_old && (options.name == NULL || options.file == NULL))
@@ -146,7 +153,7 @@ int lethed_token(int argc, char **argv)
         return subcommand_refuse(argv[0], "--name and --roles are required; see --help");
 
     struct why why = {0};
-    enum err err = options.revokes_old ? revoke_old(options.file, options.name, &why) : create(&options, &why);
+    enum err err = options.revokes_old ? revoke_old(options.file, options.name, &why) : create_token(&options, &why);
     if (err == OK)
         return LETHED_OK;
     fprintf(stderr, "lethed token: %s\n", why.text);

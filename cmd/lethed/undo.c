@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the ids of --undo and --undo-from, and prints what the undo has done (undo.h). */
+/* Reads the ids of --undo and --undo-from, and prints what the undo has done (undo.h).
+ *
+ * Terms: An undo is a restore that takes back deletes. The id of a delete is SLOT-LOG_INDEX, and its record is its
+ * item in the delete log. A job deletes messages in many channels. An erasure is a delete that also removes the
+ * bytes from all files at once; it is final. A forgotten channel was removed together with its name. Messages are
+ * "kept" if they stay deleted in spite of the undo. */
 #include "undo.h"
 
 #include "base/alloc.h"
@@ -40,8 +45,8 @@ enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
     return OK;
 }
 
-/* Adds the id of a delete record. Refuses an erasure or an edit. The restore would refuse them too, but perhaps only
- * after hours. */
+/* Adds the id from a delete record in JSON. Refuses an erasure or an edit. The restore would refuse them too, but
+ * perhaps only after hours. */
 static enum err add_record(struct undo_ids *ids, const struct jvalue *record, struct why *why)
 {
     const struct jvalue *id = jvalue_find(record, "delete_id"), *erase = jvalue_find(record, "erase");
@@ -63,7 +68,7 @@ static enum err add_line(struct undo_ids *ids, struct bytes line, struct why *wh
     struct arena arena;
     const struct jvalue *record;
     arena_init(&arena);
-    enum err err = jvalue_parse(line, 1, &arena, &record, NULL);
+    enum err err = jvalue_parse(line, /* node_depth */ 1, &arena, &record, NULL);
     if (err == OK)
         err = add_record(ids, record, why);
     else
@@ -80,12 +85,12 @@ enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *w
 
     char *line = NULL;
     size_t capacity = 0;
-    uint64_t number = 0, added = 0;
+    uint64_t line_number = 0, added = 0;
     enum err err = OK;
     for (ssize_t len; err == OK && (len = getline(&line, &capacity, file)) >= 0;) {
         while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r' || line[len - 1] == ' '))
             len--;
-        number++;
+        line_number++;
         if (len == 0)
             continue;
 
@@ -95,7 +100,7 @@ enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *w
 
     /* A file without ids must not turn the undo into a plain restore. */
     if (err != OK)
-        why_wrap(why, "line %" PRIu64 " of '%s'", number, path);
+        why_wrap(why, "line %" PRIu64 " of '%s'", line_number, path);
     else if (ferror(file))
         err = why_set(why, ERR_BAD_PARAMETER, "cannot read '%s': %s", path, strerror(errno));
     else if (added == 0)
@@ -132,12 +137,13 @@ static const char *plural(uint64_t count)
 }
 
 /* Prints a text that comes from a backup or a data directory, and replaces its control characters with '?'. */
-static void print_plain(struct bytes text)
+static void print_sanitized(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++)
         putchar(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
 }
 
+/* Prints a channel as TYPE/ID. A forgotten one has no id. */
 static void print_channel(struct channel channel)
 {
     if (channel.id.len == 0) {
@@ -145,7 +151,7 @@ static void print_channel(struct channel channel)
         return;
     }
     printf("%u/", channel.type);
-    print_plain(channel.id);
+    print_sanitized(channel.id);
 }
 
 /* Prints why the undo could not bring these messages back. */
@@ -158,12 +164,12 @@ static void print_reason(const struct msg_kept *kept)
         break;
     case MSG_KEPT_BY_JOB:
         printf("also asked for by the %s ", kept->is_erasure ? "erasure" : "job");
-        print_plain(kept->job);
+        print_sanitized(kept->job);
         break;
     case MSG_KEPT_IN_DOUBT:
         printf("possibly asked for by a later job that has removed its names, such as the %s ",
                kept->is_erasure ? "erasure" : "job");
-        print_plain(kept->job);
+        print_sanitized(kept->job);
         break;
     case MSG_KEPT_EDITED:
         printf("edited after the last backup from before the delete");
@@ -183,7 +189,7 @@ static void print_reason(const struct msg_kept *kept)
 /* Lists the messages that stay deleted, by channel and reason. */
 static void print_kept(const struct restore_report *report)
 {
-    bool may_name_more = false;
+    bool suggests_more_undos = false;
     if (report->kept_count > 0)
         printf("These stay deleted:\n");
     for (const struct msg_kept *kept = report->kept; kept != report->kept + report->kept_count; kept++) {
@@ -196,14 +202,15 @@ static void print_kept(const struct restore_report *report)
         /* The user can undo another delete or job as well, but never an erasure. */
         bool is_kept_by_request = kept->reason == MSG_KEPT_BY_DELETE || kept->reason == MSG_KEPT_BY_JOB;
         if (is_kept_by_request && !kept->is_erasure)
-            may_name_more = true;
+            suggests_more_undos = true;
     }
 
-    if (may_name_more)
+    if (suggests_more_undos)
         printf("If such a delete or job was a part of the mistake, for example a retry, add it with --undo.\n");
 }
 
-/* Lists the channels in which retention will delete the returned messages again. */
+/* Lists the channels in which a retention limit will delete again some of the messages that the undo has brought
+ * back. */
 static void print_expiring(const struct restore_report *report)
 {
     bool has_heading = false;
