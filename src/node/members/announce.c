@@ -11,7 +11,15 @@
  * An announcement is the body of a CALL_ADMIN: le64 revision, varint number of slots (0 if the sender does not lead
  * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h;
  * empty unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_ bits per slot. A
- * block is a sequence of bytes with a length prefix. */
+ * block is a sequence of bytes with a length prefix.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). Slot 0 also stores the member table.
+ *   - member table: lists the nodes, and which of them should hold each slot. Each change raises its *revision*;
+ *     revision 0 is the table with which the cluster began.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - call: an asynchronous request (struct node_call). waiter_open registers it, forward_call sends it to another
+ *     node, and waiter_finish ends it, which runs its on_done. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,13 +43,14 @@ static struct report *find_report(struct membership *membership, node_id id)
     return NULL;
 }
 
+/* Whether the report is recent enough to count. */
 static bool is_fresh(const struct node *node, const struct report *report)
 {
     return report->heard_ms != 0 && node->now_ms - report->heard_ms < FRESH_MS;
 }
 
 /* Returns the REPORT_ bits that this node reports for the slot. */
-static uint8_t own_bits(const struct group *group)
+static uint8_t local_report_bits(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
         return 0;
@@ -66,9 +75,10 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
     return atomic_load(&group->holds) ? group->leader : 0;
 }
 
-/* Records the slot's leader as announced. Reports arrive at different times, and a new leader of slot 0 has none
- * yet, so a slot can seem leaderless for a second or two. A node without a replica treats this gap as a leadership
- * transfer that began when it last heard from the former leader. */
+/* Records `id` as the slot's announced leader; 0 means that no leader is known. Reports arrive at different times,
+ * and a new leader of slot 0 has none yet, so a slot can seem leaderless for a second or two. A node without a
+ * replica treats this gap as a leadership transfer, and sets handover_ms to the start of that transfer: now if the
+ * former leader is up, and otherwise the last contact with it. */
 static void set_reported_leader(struct group *group, node_id id)
 {
     if (group->reported_leader == id)
@@ -83,14 +93,15 @@ static void set_reported_leader(struct group *group, node_id id)
     group_touch(group);
 }
 
-/* Records which slots are reported as settled. A slot then counts as settled until the table changes. */
+/* Records the table's current revision for each slot that is settled, according to this node or to a fresh report
+ * about that revision. The slot then counts as settled until the table changes. */
 static void note_settled(struct node *node)
 {
     struct membership *membership = node->membership;
     uint64_t revision = membership->table.revision;
 
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        if ((own_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
+        if ((local_report_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
             membership->slots[slot].settled = revision;
         for (uint32_t i = 0; i < membership->reports_count; i++) {
             const struct report *report = &membership->reports[i];
@@ -124,6 +135,7 @@ uint32_t announce_count_settled_moves(const struct node *node)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+/* An announcement that waits for its answer. */
 struct announcement {
     struct node_call call;
     struct node *node;
@@ -131,7 +143,7 @@ struct announcement {
 };
 
 /* Stores a node's answer to an announcement in `report`. An invalid answer is ignored. */
-static void take_report(struct node *node, struct report *report, struct bytes answer)
+static void store_report(struct node *node, struct report *report, struct bytes answer)
 {
     struct reader reader = reader_of(answer);
     uint64_t revision = reader_le64(&reader);
@@ -144,6 +156,7 @@ static void take_report(struct node *node, struct report *report, struct bytes a
     }
 }
 
+/* Called when an announcement was answered, or has failed. Stores the receiver's report, and frees the announcement. */
 static void announcement_done(struct node_call *call, void *arg)
 {
     struct announcement *announcement = arg;
@@ -151,7 +164,7 @@ static void announcement_done(struct node_call *call, void *arg)
     struct report *report = find_report(node->membership, announcement->to);
     const struct peer *peer = node_find_peer(node, announcement->to);
 
-    /* The peer may not have received the table, so send_table must try again. */
+    /* The peer may not have received the table, so send_table_to_peers must try again. */
     if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
 
@@ -159,7 +172,7 @@ static void announcement_done(struct node_call *call, void *arg)
     assert(report->is_pending);
     report->is_pending = false;
     if (call->err == OK && call->answer != NULL)
-        take_report(node, report, blob_bytes(call->answer));
+        store_report(node, report, blob_bytes(call->answer));
 
     blob_unref(call->answer);
     free(announcement);
@@ -192,7 +205,7 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     return ret;
 }
 
-/* Sends an announcement to the node of this report, unless the last one still waits for its answer. */
+/* Sends an announcement to report->node, unless the previous announcement to that node still waits for its answer. */
 static void announce(struct node *node, struct report *report)
 {
     assert(report->node != node->options.id);
@@ -209,7 +222,9 @@ static void announce(struct node *node, struct report *report)
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
     call->kind = NODE_CALL_ANNOUNCE;
-    call->command = encode_announcement(node, revision != 0 && may_lack_table, is_blank);
+    /* Revision 0 is not sent as the current table: a blank node gets it together with the cluster identity. */
+    call->command =
+        encode_announcement(node, /* has_table */ revision != 0 && may_lack_table, /* has_cluster */ is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
@@ -242,9 +257,10 @@ static bool is_other_and_up(const struct node *node, node_id id)
     return id != node->options.id && node_peer_is_up(node, id);
 }
 
-/* Sends each new table once to each peer. Every node does this, because a node that is joining or was down may not
- * know the leader of slot 0, and would refuse its connection. */
-static void send_table(struct node *node)
+/* Announces the current table to each peer that is up and may lack it. Nodes that do not lead slot 0 do this too,
+ * because a peer that is joining or was down may not know the leader of slot 0, and would refuse that leader's
+ * connection. */
+static void send_table_to_peers(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
     if (revision == 0)
@@ -262,8 +278,8 @@ static void send_table(struct node *node)
     }
 }
 
-/* Invites a blank peer to this cluster, by an announcement that includes the cluster identity. */
-static void invite(struct node *node, const struct peer *peer)
+/* If the peer is blank and up, invites it to this cluster, by an announcement that includes the cluster identity. */
+static void invite_if_blank(struct node *node, const struct peer *peer)
 {
     node_id id = peer->member.id;
     if (members_is_blank(node))
@@ -278,20 +294,21 @@ void announce_peer_up(struct node *node, const struct peer *peer)
     notes_of(node, peer)->needs_table = true;
     if (report != NULL)
         report->revision = 0; /* the peer may have crashed before it stored the table */
-    invite(node, peer);
+    invite_if_blank(node, peer);
 }
 
-void announce_second(struct node *node)
+void announce_each_second(struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
-        invite(node, &node->peers[i]);
+        invite_if_blank(node, &node->peers[i]);
 
     if (node->groups[0].role != RAFT_LEADER) {
-        send_table(node);
+        send_table_to_peers(node);
         return;
     }
 
-    /* Announcements are unnecessary while every node holds every slot, because all nodes know the leaders. */
+    /* In the initial table, with no more nodes than replicas, every node holds every slot. All nodes then know the
+     * leaders, and need no announcements. */
     const struct members *table = &node->membership->table;
     if (table->revision == 0 && table->rows_count <= table->replica_count)
         return;
@@ -317,8 +334,9 @@ void announce_free(struct membership *membership)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-/* Reads the leaders in an announcement, and records those from a member. Returns false if the bytes are invalid. */
-static bool take_leaders(struct node *node, struct reader *reader, bool is_from_member)
+/* Reads the list of leaders in an announcement. Records them only if the sender is a member of the cluster. Returns
+ * false if the bytes are invalid. */
+static bool read_leaders(struct node *node, struct reader *reader, bool is_from_member)
 {
     uint64_t count = reader_varint(reader);
     if (reader->failed)
@@ -337,13 +355,13 @@ static bool take_leaders(struct node *node, struct reader *reader, bool is_from_
     return true;
 }
 
-/* Whether to accept a table from a node that this node does not know as a member. The sender may have been added
- * while this node was away, and may be needed for a majority. */
-static bool accepts_table(const struct node *node, node_id from, const struct members *table)
+/* Whether to accept `table` from the node `from`, which this node does not know as a member. The sender may have
+ * been added while this node was away, and may be needed for a majority. */
+static bool accepts_table_from_stranger(const struct node *node, node_id from, const struct members *table)
 {
     /* As long as a member leads slot 0, that member sends every new table. */
-    const struct group *first = &node->groups[0];
-    node_id leader = atomic_load(&first->holds) ? first->leader : first->reported_leader;
+    const struct group *slot_0 = &node->groups[0];
+    node_id leader = atomic_load(&slot_0->holds) ? slot_0->leader : slot_0->reported_leader;
     if (leader != 0 && node_peer_is_up(node, leader))
         return false;
 
@@ -351,9 +369,11 @@ static bool accepts_table(const struct node *node, node_id from, const struct me
     if (node->peers_count <= 1)
         return false;
 
+    /* The table must be newer than this node's, and must list its sender. */
     return table->revision > node->membership->table.revision && members_find(table, from) != NULL;
 }
 
+/* Handles an announcement that has arrived from another node, and answers it with this node's report. */
 void member_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -363,7 +383,7 @@ void member_announcement(struct group *group, struct node_call *call)
     uint64_t revision = reader_le64(&reader);
     node_id from = forward_sender(node, call);
     bool is_from_member = node_find_peer(node, from) != NULL;
-    bool is_valid = take_leaders(node, &reader, is_from_member);
+    bool is_valid = read_leaders(node, &reader, is_from_member);
     struct bytes encoded_table = reader_block(&reader);
     struct bytes cluster = reader_block(&reader);
     struct members table = {0};
@@ -387,7 +407,7 @@ void member_announcement(struct group *group, struct node_call *call)
         return;
     }
 
-    if (!is_from_member && !accepts_table(node, from, &table)) {
+    if (!is_from_member && !accepts_table_from_stranger(node, from, &table)) {
         members_done(&table);
         waiter_finish(node, call, ERR_UNREADY, NULL);
         return;
@@ -399,7 +419,7 @@ void member_announcement(struct group *group, struct node_call *call)
     /* Answer with this node's report. It has the revision of the table that was just adopted. */
     uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
-        slots[slot] = own_bits(&node->groups[slot]);
+        slots[slot] = local_report_bits(&node->groups[slot]);
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, node->membership->table.revision);
     buf_put_block(&buf, bytes_of(slots, node->groups_count));

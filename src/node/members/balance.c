@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Spreads the leaders of all slots evenly over the nodes. balance_plan computes the moves, and has two callers:
  *
- *   - balance_second: each second, a node transfers a few of the slots that it leads
+ *   - balance_each_second: each second, a node transfers a few of the slots that it leads
  *   - node_plan_leaders: an operator asks for a plan for all slots
  *
  * A slot moves only to a node that leads at least two slots fewer, so no move is ever reversed.
@@ -9,7 +9,15 @@
  * A node transfers slots only to peers that can lead at once: they have been up for a while, are near the end of the
  * log, and have free disk space. Such a peer can still lose its election, for example because it cannot reach a
  * majority, and the slot accepts no writes meanwhile. After such a failure the peer is offered only one slot, after
- * a delay that doubles each time. */
+ * a delay that doubles each time.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group) and leader.
+ *   - move, transfer, hand over: the leadership of a slot passes to another replica. No data moves.
+ *   - plan: a list of moves, and for each node the number of slots that it leads `before` and `after` them. The
+ *     planning functions identify a node by its index in plan->nodes.
+ *   - candidate: a node that could take over the leadership of a slot.
+ *   - capacity: how many more slots a node may be given in this plan. */
 #include "node/members/balance.h"
 
 #include "node/disk/disk.h"
@@ -28,7 +36,8 @@ enum {
 
 /* ---- the plan: no side effects --------------------------------------------------------------- */
 
-/* Returns the candidate with spare capacity that leads the fewest slots, or BALANCE_NO_NODE. */
+/* Returns the index in plan->nodes of the slot's candidate that has capacity left, and would lead the fewest slots
+ * after the moves planned so far. Returns BALANCE_NO_NODE if there is none. */
 static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *capacity,
                               const struct node_leader_plan *plan)
 {
@@ -43,10 +52,10 @@ static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *c
     return best;
 }
 
-void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t most,
+void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t moves_max,
                   struct node_leader_plan *plan)
 {
-    while (plan->moves_count < most) {
+    while (plan->moves_count < moves_max) {
         /* Find the move with the greatest gain, which is the difference between the numbers of slots that the two
          * nodes lead. A gain of 1 would only swap these numbers. */
         uint32_t best = 0, best_gain = 1;
@@ -65,6 +74,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
         if (best_to == BALANCE_NO_NODE)
             return;
 
+        /* Add the move to the plan. */
         struct node_leader_count *from = &plan->nodes[slots[best].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
         assert(from->after >= to->after + 2); /* so no later move reverses this one */
@@ -77,7 +87,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
     }
 }
 
-static uint8_t find_node(const struct node_leader_plan *plan, node_id id)
+static uint8_t find_node_index(const struct node_leader_plan *plan, node_id id)
 {
     for (uint32_t i = 0; i < plan->nodes_count; i++)
         if (plan->nodes[i].node == id)
@@ -85,10 +95,10 @@ static uint8_t find_node(const struct node_leader_plan *plan, node_id id)
     return BALANCE_NO_NODE;
 }
 
-/* Sets the slot's leader and increments that node's counts. plan must already list all nodes. */
+/* Sets the slot's leader, and counts the slot for that node in the plan. The plan must already list all nodes. */
 static void set_leader(struct balance_slot *slot, node_id leader, struct node_leader_plan *plan)
 {
-    slot->leader = find_node(plan, leader);
+    slot->leader = find_node_index(plan, leader);
     if (slot->leader != BALANCE_NO_NODE) {
         plan->nodes[slot->leader].before++;
         plan->nodes[slot->leader].after++;
@@ -105,7 +115,7 @@ void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, s
 {
     set_leader(slot, view->leader, plan);
     for (uint32_t i = 0; i < view->voters_count; i++)
-        add_candidate(slot, find_node(plan, view->voters[i]));
+        add_candidate(slot, find_node_index(plan, view->voters[i]));
 }
 
 /* ---- automatic balancing: loop --------------------------------------------------------------- */
@@ -126,8 +136,9 @@ static void note_failure(const struct node *node, struct peer_notes *notes)
     notes->failed_ms = node->now_ms;
 }
 
-/* Checks the results of earlier transfers. A transfer has failed if it is over and this node leads the slot. */
-static void check_moves(struct node *node)
+/* Checks the results of the leadership transfers that this node has started. A transfer has failed if it is over and
+ * this node leads the slot. A transfer that has succeeded ends the delay after earlier failures to that peer. */
+static void check_transfer_results(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
@@ -137,6 +148,8 @@ static void check_moves(struct node *node)
             continue;
 
         raft_status(group->raft, &status);
+
+        /* A transfer is still open while the leader says so, or while this replica waits to learn the next leader. */
         bool awaits_leader = group->leader == 0 && atomic_load(&group->holds);
         bool is_open = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
         if (is_open)
@@ -154,7 +167,7 @@ static void check_moves(struct node *node)
     }
 }
 
-/* Whether the peer is up, and has been so for UP_MS. */
+/* Whether the peer was heard from recently, and has been up without a break for UP_MS. */
 static bool is_steadily_up(const struct node *node, const struct peer *peer)
 {
     if (peer->lost || peer->contact_ms == 0 || peer->up_ms == 0)
@@ -175,8 +188,8 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     return notes->failed_wait_ms != 0 ? 1 : UINT32_MAX;
 }
 
-/* Adds the members that could lead the slot at once as candidates. Sets the capacity of peers with a nearly full
- * disk to 0. */
+/* Adds the peers that could lead the slot at once to its candidates. Sets the capacity of peers with a nearly full
+ * disk to 0, so that they get no other slot either. This node must lead the slot. */
 static void add_candidates(const struct group *group, const struct node_leader_plan *plan, struct balance_slot *slot,
                            uint32_t *capacity)
 {
@@ -184,10 +197,11 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     struct raft_status status;
     raft_status(group->raft, &status);
 
+    /* No transfer should start during another one, or during a change of the Raft configuration. */
     bool is_busy = status.transferring || status.config_pending;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        uint8_t node = find_node(plan, peer->peer);
+        uint8_t node = find_node_index(plan, peer->peer);
         bool is_disk_low = peer->has_reported_disk && peer->disk_free_mb < low_mb;
         if (node != BALANCE_NO_NODE && is_disk_low)
             capacity[node] = 0;
@@ -209,14 +223,15 @@ bool balance_hand_over(struct group *group, node_id to)
 {
     assert(group->role == RAFT_LEADER);
     if (raft_transfer(group->raft, to) != OK)
-        return false; /* the next second plans again */
+        return false; /* the callers try again in a second */
 
     membership_of(group)->handed_to = to;
     group_dirty(group);
     return true;
 }
 
-static void hand_over(struct node *node, const struct node_leader_move *move)
+/* Starts the leadership transfer of a planned move, and logs it. */
+static void start_move(struct node *node, const struct node_leader_move *move)
 {
     if (!balance_hand_over(&node->groups[move->slot], move->to))
         return;
@@ -224,10 +239,10 @@ static void hand_over(struct node *node, const struct node_leader_move *move)
              move->to);
 }
 
-/* Whether a peer with spare capacity leads at least two slots fewer than this node. */
-static bool is_uneven(const struct node *node, const struct node_leader_plan *plan, const uint32_t *capacity)
+/* Whether a peer that has capacity left leads at least two slots fewer than this node. */
+static bool leads_too_many(const struct node *node, const struct node_leader_plan *plan, const uint32_t *capacity)
 {
-    uint8_t self = find_node(plan, node->options.id);
+    uint8_t self = find_node_index(plan, node->options.id);
     if (self == BALANCE_NO_NODE)
         return false;
 
@@ -237,13 +252,14 @@ static bool is_uneven(const struct node *node, const struct node_leader_plan *pl
     return false;
 }
 
-void balance_second(struct node *node)
+void balance_each_second(struct node *node)
 {
-    check_moves(node);
+    check_transfer_results(node);
     bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
     if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
 
+    /* List all nodes in the plan, each with its capacity. */
     struct node_leader_move moves[MOVES_MAX];
     struct node_leader_plan plan = {.moves = moves};
     uint32_t capacity[NODE_MEMBERS_MAX];
@@ -258,8 +274,9 @@ void balance_second(struct node *node)
         const struct group *group = &node->groups[i];
         bool holds = atomic_load(&group->holds);
 
-        /* If this node has just become the leader of slot 0, wait until the other nodes have reported which slots they
-         * lead (announce.c). Without these reports it would count too few slots for them, and transfer slot 0 again. */
+        /* This node has no replica of the slot, and has lately lost track of its leader, as happens when this node
+         * has just become the leader of slot 0. Wait until the other nodes have reported which slots they lead
+         * (announce.c). Otherwise this node would count too few slots for them, and transfer slot 0 again. */
         bool is_unreported = !holds && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)
@@ -267,7 +284,7 @@ void balance_second(struct node *node)
         set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
     }
 
-    if (!is_uneven(node, &plan, capacity))
+    if (!leads_too_many(node, &plan, capacity))
         return;
 
     /* Only the slots that this node leads get candidates, because only a leader can start a transfer. */
@@ -277,5 +294,5 @@ void balance_second(struct node *node)
 
     balance_plan(slots, node->groups_count, capacity, MOVES_MAX, &plan);
     for (uint32_t i = 0; i < plan.moves_count; i++)
-        hand_over(node, &plan.moves[i]);
+        start_move(node, &plan.moves[i]);
 }

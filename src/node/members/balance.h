@@ -19,11 +19,11 @@ struct balance_slot {
  * even the leader. Adds 1 to the leader's `before` and `after` counts in `plan`, which must already list all nodes. */
 void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan);
 
-/* Chooses changes of leader (moves), one per slot at most, and appends them to `plan` until it has `most`. Updates
- * each node's `after`: how many slots it will then lead. On entry, `plan` must list all nodes with the number of
- * slots that they lead, and have memory for the moves. capacity[i] is the number of additional slots that node i may
- * lead. Modifies slots and capacity. */
-void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t most,
+/* Chooses changes of leader (moves), one per slot at most, and appends them to `plan` until it has moves_max.
+ * Updates each node's `after`: how many slots it will then lead. On entry, `plan` must list all nodes with the number
+ * of slots that they lead, and have memory for the moves. capacity[i] is the number of additional slots that node i
+ * may lead. Modifies slots and capacity. */
+void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *capacity, uint32_t moves_max,
                   struct node_leader_plan *plan);
 
 #endif

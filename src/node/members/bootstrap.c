@@ -13,7 +13,16 @@
  * Nodes that lost their disks therefore cannot create a second cluster. A node in 'cluster.members' that still has data
  * prevents that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that
  * list prevents a second cluster as soon as it connects (grow.c). An interrupted creation can continue, because any
- * node of the cluster can send the identity to the others. */
+ * node of the cluster can send the identity to the others.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). Slot 0 also stores the values of the whole
+ *     node.
+ *   - member table: lists the nodes, one *row* each, and which of them should hold each slot. The *first* table has
+ *     revision 0, and its members are the *founders*.
+ *   - offer: the identity and tables that a cluster has sent to this blank node, to invite it.
+ *   - caller: a node with data that has connected to this node as to a member of its cluster (growth.caller).
+ *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection). */
 #include <stdio.h>
 #include <string.h>
 
@@ -57,10 +66,11 @@ static void set_id(struct node *node, node_id id)
     jobs_set_self(node->job_table, id);
 }
 
-/* Stores the cluster identity and this node's id, and syncs. Afterwards the node may vote and store entries. Also
- * stores `table` if it is not NULL and is newer than the first table. */
-static enum err store_identity_row(struct node *node, const struct cluster_identity *identity,
-                                   const struct members *first, const struct members *table, struct why *why)
+/* Stores the cluster identity, the first member table and this node's id, and syncs them to disk. Afterwards the
+ * node may vote and store entries. Also stores the current `table`, if it is not NULL and is newer than the first
+ * table. */
+static enum err save_membership(struct node *node, const struct cluster_identity *identity, const struct members *first,
+                                const struct members *table, struct why *why)
 {
     assert(!cluster_identity_is_none(identity));
     struct buf row = BUF_INIT;
@@ -69,29 +79,30 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
     cluster_identity_encode_row(&row, identity, first);
-    store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)
         table_put(batch, table);
 
     FAILPOINT("members.begin");
-    enum err err = store_write(node->store, batch, true, why);
+    enum err err = store_write(node->store, batch, /* sync */ true, why);
     FAILPOINT("members.began");
     store_batch_free(batch);
     buf_done(&row);
     if (err != OK)
         return err;
 
-    /* A restore needs these rows to read the Raft log of this directory. The first regular flush may be days away,
-     * so flush now: in a table, the rows survive a loss of the write-ahead log. On a full disk, they must wait. */
+    /* A restore needs these values to read the Raft log of this directory. The first regular flush may be days away,
+     * so flush now: in an SST file, the values survive a loss of RocksDB's write-ahead log. A full disk is no error
+     * here, because a later flush writes them. */
     err = store_flush(node->store, why);
     return err == ERR_DISK_FULL ? OK : err;
 }
 
-/* Makes this blank node a member of a new or existing cluster, and restarts the node's Raft groups. Blocks the loop
- * until the disk has synced, which is harmless because a blank node has no other work. Moves the contents out of
- * *first (the cluster's first member table) and *table (its current one). */
-static void begin(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
-                  struct members *table)
+/* Makes this blank node the member `id` of a new or existing cluster, and restarts the node's Raft groups. Blocks
+ * the event loop until the disk has synced, which is harmless because a blank node has no other work. Moves the
+ * contents out of *first (the cluster's first member table) and *table (its current one). An error stops the node. */
+static void join_cluster(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
+                         struct members *table)
 {
     assert(members_is_blank(node)); /* a data directory never changes its cluster */
     assert(members_is_live(members_find(table, id)));
@@ -99,7 +110,7 @@ static void begin(struct node *node, node_id id, const struct cluster_identity *
     struct membership *membership = node->membership;
     struct why why = {0};
     set_id(node, id);
-    enum err err = store_identity_row(node, identity, first, table, &why);
+    enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
         atomic_store(&node->history, cluster_identity_history(identity));
@@ -118,17 +129,21 @@ static void begin(struct node *node, node_id id, const struct cluster_identity *
 
     log_info("node", "the data directory belongs to a cluster now", "identity=%s node=%u nodes=%u",
              LOG_QUOTED(cluster_identity_text(identity).text), (unsigned)id, table_count_live(table));
+
+    /* Withdraw the reason for not being ready that report_why_blank has set, and tell the network layer. */
     members_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
     replace_raise_alarm(node);
 }
 
+/* Returns the identity for a new cluster: a random id, and the current time. */
 static struct cluster_identity new_identity(const struct node *node)
 {
     struct cluster_identity ret = {.began_ms = node_time_ms(node)};
     for (size_t i = 0; i < sizeof(ret.id); i += sizeof(uint64_t)) {
-        /* With trusts_founders (tests), all nodes must make the same identity without connecting. */
+        /* With the option trusts_founders, which tests use, all nodes must make the same identity without
+         * connecting. */
         uint64_t random = node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
         memcpy(ret.id + i, &random, sizeof(random));
     }
@@ -144,7 +159,7 @@ static enum err read_identity(struct store *store, enum store_slot_key key, stru
     struct store_value value;
     struct bytes row;
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, 0, key, &value, &row);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &row);
     if (err == OK)
         err = cluster_identity_decode_row(row, ret, ret_first, why);
     else if (err != ERR_NOT_FOUND)
@@ -162,15 +177,17 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
 
-    /* A restore leaves the identity of the old cluster in the store. Only its presence matters here. */
-    struct members none = {0};
+    /* A restore leaves the identity of the old cluster in the store. Its presence shows that this node was restored,
+     * and may still have to add the other nodes (grow.c). */
+    struct members unused_table = {0};
     struct cluster_identity predecessor;
-    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &none, why);
-    members_done(&none);
+    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &unused_table, why);
+    members_done(&unused_table);
     membership->growth.is_restored = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return err;
 
+    /* A node that already belongs to a cluster needs only its stored identity and id. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
     if (err == OK)
@@ -183,18 +200,19 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     if (!is_alone)
         return OK;
 
+    /* Create the cluster now. */
     table_from_options(node, &membership->first);
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
-    return store_identity_row(node, &membership->identity, &membership->first, NULL, why);
+    return save_membership(node, &membership->identity, &membership->first, /* table */ NULL, why);
 }
 
 /* ---- several empty nodes --------------------------------------------------------------------- */
 
 /* Whether this node's name sorts first in 'cluster.members'. All nodes sort that list by name. */
-static bool is_first(const struct node *node)
+static bool is_first_by_name(const struct node *node)
 {
     return node->options.members[0].id == node->options.id;
 }
@@ -208,7 +226,7 @@ static bool is_peer_blank(const struct node *node, node_id id)
 /* Returns a node of 'cluster.members' that prevents a new cluster from beginning: it is not connected, or it has
  * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A node connects only if its own
  * 'cluster.members' lists this node. */
-static node_id find_missing(const struct node *node, bool *ret_has_data)
+static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
 {
     node_id missing = 0;
     *ret_has_data = false;
@@ -226,17 +244,18 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
     return missing;
 }
 
-/* Creates the cluster, with all nodes of 'cluster.members' as its members. */
-static void begin_with_all(struct node *node)
+/* Creates the cluster, with all nodes of 'cluster.members' as its members. They must all be connected and blank. */
+static void create_cluster(struct node *node)
 {
     /* If one of these assertions failed, there could be a second cluster. */
-    assert(is_first(node));
+    assert(is_first_by_name(node));
     assert(node->membership->growth.caller[0] == 0);
     for (uint32_t i = 1; i < node->options.members_count; i++) {
         assert(node_peer_is_up(node, node->options.members[i].id));
         assert(is_peer_blank(node, node->options.members[i].id));
     }
 
+    /* Build the first table from the options, and from what each node has said in its handshake. */
     struct cluster_identity identity = new_identity(node);
     struct members first = {0}, table = {0};
     table_from_options(node, &first);
@@ -245,14 +264,17 @@ static void begin_with_all(struct node *node)
 
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
+
+    /* The first table is also the current one. */
     members_copy(&first, &table);
-    begin(node, node->options.id, &identity, &first, &table);
+    join_cluster(node, node->options.id, &identity, &first, &table);
     members_done(&first);
     members_done(&table);
 }
 
-/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. */
-static void explain(struct node *node, node_id missing, bool has_data)
+/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. `missing` and has_data are
+ * the results of find_blocking_node. */
+static void report_why_blank(struct node *node, node_id missing, bool has_data)
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, missing);
@@ -296,20 +318,21 @@ void bootstrap_tick(struct node *node)
         return;
 
     if (!cluster_identity_is_none(&offer->identity)) {
-        begin(node, offer->id, &offer->identity, &offer->first, &offer->table);
+        join_cluster(node, offer->id, &offer->identity, &offer->first, &offer->table);
         offer_clear(offer);
         return;
     }
 
-    /* A node that a member has called, or that a peer has refused, may belong to a cluster that still exists. */
+    /* Do not create a cluster if there is a caller, or if this node has a rejection. It may then belong to a cluster
+     * that still exists. */
     bool has_data = false;
-    node_id missing = find_missing(node, &has_data);
-    bool was_called = node->membership->growth.caller[0] != 0;
-    bool may_have_cluster = was_called || node_rejection(node) != OK;
-    if (missing == 0 && is_first(node) && !may_have_cluster)
-        begin_with_all(node);
+    node_id missing = find_blocking_node(node, &has_data);
+    bool has_caller = node->membership->growth.caller[0] != 0;
+    bool may_have_cluster = has_caller || node_rejection(node) != OK;
+    if (missing == 0 && is_first_by_name(node) && !may_have_cluster)
+        create_cluster(node);
     else
-        explain(node, missing, has_data);
+        report_why_blank(node, missing, has_data);
 }
 
 /* ---- an offer of a cluster ------------------------------------------------------------------- */
@@ -321,14 +344,14 @@ void offer_clear(struct offer *offer)
     *offer = (struct offer){0};
 }
 
-/* Whether the member, which has the name of this node, stands for this data directory. */
+/* Whether the member `row`, which has the name of this node, stands for this node's data directory. */
 static bool is_this_node(const struct node *node, const struct members_row *row)
 {
     if (row->incarnation == store_identity(node->store)->incarnation)
         return true;
 
-    /* A member without an incarnation stands for it too, unless a peer has refused this node for having a new data
-     * directory. */
+    /* No data directory is recorded for the member yet. So it can be this one, unless this node has a rejection, as
+     * when a peer knows the name with another data directory. */
     return row->incarnation == 0 && node_rejection(node) == OK;
 }
 
@@ -337,11 +360,11 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     assert(members_is_blank(node));
     struct offer *offer = &node->membership->offer;
     struct offer next = {0};
-    enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, NULL);
+    enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, /* why */ NULL);
     if (err != OK)
         return err;
 
-    /* Find this node in the newest of the two tables. */
+    /* Find this node in the newer table: the current one if the sender has included it, else the first one. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members *newest = table->revision > 0 ? table : &next.first;
     const struct members_row *self = members_find_named(newest, node->options.name, incarnation);
@@ -350,6 +373,7 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
         return ERR_NEW_DIRECTORY;
     }
 
+    /* The offer gets the newer table as its current one. */
     next.id = self->id;
     if (table->revision > 0) {
         next.table = *table;

@@ -7,9 +7,20 @@
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it
  * marks a leaving node as removed once all slots are settled.
  *
- * A *row* is one member's item in the table. A slot's *place* is the set of nodes that the table assigns it to; the
- * slot is *settled* when its Raft configuration matches the table. An *operation* is a requested change, which runs
- * until all slots are settled (operation.c). */
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). Its *place* is the set of nodes that the
+ *     table assigns it to. It is *settled* when its Raft configuration matches the table.
+ *   - row: one member's item in the table. A member is *active*, *draining* (it gives up its slots, but stays),
+ *     *leaving* or *removed*. It is *live* until it is removed. A *learner* has a replica of every slot, but no
+ *     vote.
+ *   - revision: the version of the table; 0 is the initial one. `next` is the table that is being built.
+ *   - operation: a requested change, which runs until all slots are settled (operation.c). The API calls it a job.
+ *   - incarnation: the random id of a node's data directory; 0: the node has never connected.
+ *   - namesake, successor: the old and the new member, when a node that has lost its disk is replaced under its
+ *     name.
+ *   - feature level: the version of the commands and formats that a build can read.
+ *   - cluster time: the wall-clock time that the nodes use. It follows the clocks of a majority of the members.
+ *   - call: a request (struct node_call). waiter_finish answers it. */
 #include <stdio.h>
 #include <string.h>
 
@@ -45,8 +56,8 @@ static bool has_active_voter(const struct members *table)
     return false;
 }
 
-/* If the change replaces a member by a new member with the same name (its *namesake*), returns the old member.
- * Otherwise returns NULL. */
+/* If the change replaces a member by a new member with the same name, returns the old member: the new one's
+ * namesake. Otherwise returns NULL. */
 static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
 {
     if (change->what != NODE_MEMBER_ADD)
@@ -77,8 +88,8 @@ static bool is_host_and_port(const char *address)
     return has_host && is_port(colon + 1);
 }
 
-/* Returns a member that has the address of the new node, or NULL. The new node may take the address of the member that
- * it replaces, and of earlier members with its name. */
+/* Returns a live member that already has the address of the node to be added, or NULL. The member that the new node
+ * replaces, and earlier members with its name, do not count: it may take over their address. */
 static const struct members_row *find_address_owner(const struct members *table,
                                                     const struct node_member_change *change)
 {
@@ -91,13 +102,14 @@ static const struct members_row *find_address_owner(const struct members *table,
     return NULL;
 }
 
+/* Checks the name, id and address of the node to be added, and that the table has room for it. */
 static enum err check_new_member(const struct members *table, const struct node_member_change *change, struct why *why)
 {
     if (!name_is_valid(bytes_of_string(change->name)))
         return why_set(why, ERR_BAD_PARAMETER, "'name' must have " NAME_RULE);
 
     /* Two members share a name only while one replaces the other. */
-    const struct members_row *named = members_find_named(table, change->name, 0);
+    const struct members_row *named = members_find_named(table, change->name, /* incarnation: any */ 0);
     if (named != NULL && named != find_namesake(table, change)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s is a member already: to replace its disk, add it with \"replaces\":%u", change->name,
@@ -134,8 +146,9 @@ static enum err check_new_member(const struct members *table, const struct node_
     return OK;
 }
 
-/* Limits the number of permanent learners. While a slot moves, its new nodes are learners too, and all learners must
- * fit into its Raft configuration. */
+/* Returns an error if the table has too many permanent learners. While a slot moves, up to replica_count new nodes
+ * are learners too, and a Raft configuration has room for RAFT_MEMBERS_MAX learners. One permanent learner is always
+ * allowed. */
 static enum err check_learners(const struct members *table, struct why *why)
 {
     uint32_t capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
@@ -154,7 +167,7 @@ static enum err check_learners(const struct members *table, struct why *why)
 /* Validates the new node and adds its row to the table. Chooses change->id if it is 0. */
 static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
 {
-    /* A name that is a number suggests the id. */
+    /* If the name is a number, such as "4", prefer that number as the id. */
     if (change->id == 0)
         change->id = change_choose_id(table, name_number(change->name));
     enum err err = check_new_member(table, change, why);
@@ -170,6 +183,7 @@ static enum err add_row(struct members *table, struct node_member_change *change
     return change->learner ? check_learners(table, why) : OK;
 }
 
+/* Starts the removal of member `id`: marks it as leaving. */
 static enum err set_leaving(struct members *table, node_id id, struct why *why)
 {
     struct members_row *row = members_find(table, id);
@@ -181,10 +195,11 @@ static enum err set_leaving(struct members *table, node_id id, struct why *why)
     return OK;
 }
 
+/* Adds the new node to `next`, and marks the member that it replaces, if any, as leaving. */
 static enum err add_member(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why)
 {
-    /* The new node could not connect to this one. */
+    /* Without 'cluster.members', this node listens for no peers, so the new node could not connect to it. */
     if (node->is_unlisted) {
         return why_set(why, ERR_CONFLICT,
                        "this node does not listen for peers: name it in 'cluster.members', and restart it");
@@ -198,6 +213,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
     return OK;
 }
 
+/* Turns a learner into a member that can be a voter. edit_row calls this function and the next two. */
 static enum err promote(struct members_row *row, struct why *why)
 {
     if (!row->learner) {
@@ -208,6 +224,7 @@ static enum err promote(struct members_row *row, struct why *why)
     return OK;
 }
 
+/* Marks the member as draining, so that its slots move to other nodes. */
 static enum err drain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_DRAINING) {
@@ -218,6 +235,7 @@ static enum err drain(struct members_row *row, struct why *why)
     return OK;
 }
 
+/* Makes a draining member active again, so that it gets slots. */
 static enum err undrain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_ACTIVE)
@@ -226,7 +244,8 @@ static enum err undrain(struct members_row *row, struct why *why)
     return OK;
 }
 
-/* Calls `edit` with the row of member `id`, unless that member is leaving or removed. */
+/* Calls `edit` to change the row of member `id`. Returns an error instead if that member is unknown, leaving or
+ * removed. */
 static enum err edit_row(struct members *table, node_id id, enum err (*edit)(struct members_row *, struct why *),
                          struct why *why)
 {
@@ -240,8 +259,9 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
     return edit(row, why);
 }
 
-/* Gives member `id` the state and the slots of `old`, and its zone if `id` has none. No other replica moves, so the
- * change does not depend on other nodes, which may be lost too. */
+/* For a replacement under the same name: in `next`, gives member `id` the state and the slots of its namesake `old`,
+ * and also that member's zone if `id` has none. No other replica moves, so the change does not depend on other
+ * nodes, which may have lost their disks too. */
 static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
     assert(old->id != id);
@@ -264,6 +284,7 @@ bool change_update_row(const struct node *node, struct members_row *row)
     if (peer == NULL)
         return false;
 
+    /* The values come from the peer's handshake, or for this node from its own options and store. */
     bool is_self = row->id == node->options.id;
     bool has_connected = is_self || peer->incarnation != 0;
     if (!has_connected)
@@ -286,7 +307,7 @@ bool change_update_row(const struct node *node, struct members_row *row)
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
 
-/* Calls change_update_row for each member. Returns whether a row changed. */
+/* Updates the row of each live member with what that node has reported about itself. Returns whether a row changed. */
 static bool update_rows(const struct node *node, struct members *table)
 {
     bool has_changed = false;
@@ -317,12 +338,13 @@ static const struct members_row *find_oldest_build(const struct members *table)
 }
 
 /* Returns the highest feature level that all nodes support; 0 if it is unknown. */
-static uint32_t common_level(const struct members *table)
+static uint32_t highest_common_level(const struct members *table)
 {
     const struct members_row *oldest = find_oldest_build(table);
     return oldest == NULL ? 0 : oldest->feature_level;
 }
 
+/* Whether the build of a member that stays supports a higher feature level than the cluster uses. */
 static bool has_newer_build(const struct members *table)
 {
     for (uint32_t i = 0; i < table->rows_count; i++)
@@ -331,8 +353,9 @@ static bool has_newer_build(const struct members *table)
     return false;
 }
 
-/* Raises the feature level of the cluster. From then on, older builds are refused. */
-static enum err finalize(struct members *next, struct why *why)
+/* Ends an upgrade: raises the cluster's feature level in `next` to the highest one that all nodes support. From then
+ * on, older builds are refused. */
+static enum err finalize_upgrade(struct members *next, struct why *why)
 {
     /* A node with an unknown build might be locked out. */
     for (uint32_t i = 0; i < next->rows_count; i++) {
@@ -351,7 +374,7 @@ static enum err finalize(struct members *next, struct why *why)
     }
 
     /* A node with an old build would be locked out. */
-    uint32_t level = common_level(next);
+    uint32_t level = highest_common_level(next);
     if (level <= next->feature_level) {
         const struct members_row *oldest = find_oldest_build(next);
         return why_set(why, ERR_CONFLICT,
@@ -366,7 +389,8 @@ static enum err finalize(struct members *next, struct why *why)
 
 /* ---- cancelling an operation ----------------------------------------------------------------- */
 
-/* Refuses to cancel an operation that is not the last one, because later operations were planned from its result. */
+/* Returns an error if `revision` identifies an operation before the last one. Such an operation cannot be cancelled,
+ * because later operations were planned from its result. */
 static enum err check_not_earlier(const struct members *table, uint64_t revision, struct why *why)
 {
     const struct members_operation *operation = operation_find_earlier(table, revision);
@@ -387,16 +411,17 @@ static bool is_leaving(const struct members *table, node_id id)
     return members_find(table, id)->state == MEMBERS_LEAVING;
 }
 
-/* Refuses to cancel the replacement of a node under its own name, unless the old member is up and its successor will
- * leave. Both members have the same address, so only one of them can be running. */
-static enum err check_returns(const struct node *node, const struct members *next, struct why *why)
+/* Checks `next`, the table after a cancel. If the cancel takes back a replacement under the same name, the old
+ * member must be up, and its successor must be leaving in `next`. Both members have the same address, so only one of
+ * them can be running. */
+static enum err check_old_member_can_return(const struct node *node, const struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         const struct members_row *successor = table_find_successor(table, row);
-        bool returns = successor != NULL && !is_leaving(next, row->id);
-        if (!returns)
+        bool is_taken_back = successor != NULL && !is_leaving(next, row->id);
+        if (!is_taken_back)
             continue;
 
         bool may_return = node_peer_is_up(node, row->id) && is_leaving(next, successor->id);
@@ -409,7 +434,8 @@ static enum err check_returns(const struct node *node, const struct members *nex
     return OK;
 }
 
-static enum err cancel(const struct node *node, uint64_t revision, struct members *next, struct why *why)
+/* Cancels in `next` the operation that began with this revision of the table, if that is allowed. */
+static enum err cancel_operation(const struct node *node, uint64_t revision, struct members *next, struct why *why)
 {
     enum err err = check_not_earlier(next, revision, why);
     if (err != OK)
@@ -417,7 +443,7 @@ static enum err cancel(const struct node *node, uint64_t revision, struct member
     err = operation_cancel(next, revision, node_time_ms(node), why);
     if (err != OK)
         return err;
-    return check_returns(node, next, why);
+    return check_old_member_can_return(node, next, why);
 }
 
 /* ---- whether the cluster can bear a change now ----------------------------------------------- */
@@ -435,8 +461,8 @@ static bool has_majority_up(const struct node *node, const struct members_place 
     return count_up(node, place) > place->count / 2u;
 }
 
-/* Whether the running operation is still moving the slot, and a majority is up in the place that the slot comes
- * from. */
+/* Whether the running operation is still moving the slot, and a majority is up among the nodes that the slot comes
+ * from. These nodes may still be its voters. */
 static bool has_majority_in_old_place(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
@@ -460,7 +486,8 @@ static enum err refuse_minority(const struct node *node, slot_id slot, const str
                    count_up(node, place), place->count, when);
 }
 
-/* Checks that a majority of each slot's nodes is up, both during and after the change. */
+/* Checks that a majority of each slot's nodes is up, both during and after the change from table `from` to table
+ * `to`. */
 static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
                               struct why *why)
 {
@@ -479,7 +506,8 @@ static enum err check_quorums(const struct node *node, const struct members *fro
     return OK;
 }
 
-/* Whether the change can take a replica from a node. Only such a change needs check_quorums. */
+/* Whether the change, which turns `table` into `next`, can take a replica from a node. Only such a change needs
+ * check_quorums. */
 static bool takes_replicas_away(const struct members *table, const struct node_member_change *change,
                                 const struct members *next)
 {
@@ -491,12 +519,13 @@ static bool takes_replicas_away(const struct members *table, const struct node_m
            change->what == NODE_MEMBER_CANCEL;
 }
 
-/* The members whose clocks count for the cluster time (cluster_time.c), once the leaving ones have left. */
+/* The numbers of members that are up and down, among those whose clocks count for the cluster time. */
 struct clock_count {
     int up, down;
 };
 
-/* Counts the clocks. A member that is down counts only if it is no learner, and has connected before. */
+/* Counts the members whose clocks count for the cluster time once the leaving members have left. A member that is
+ * down counts only if it is no learner, and has connected before. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};
@@ -512,7 +541,8 @@ static struct clock_count count_clocks(const struct node *node, const struct mem
     return ret;
 }
 
-/* Checks that the cluster time has the clocks of a majority after the change. */
+/* Checks that a majority of the members is up after the change from table `from` to table `to`. The cluster time
+ * needs their clocks. */
 static enum err check_clocks(const struct node *node, const struct members *from, const struct members *to,
                              struct why *why)
 {
@@ -530,23 +560,24 @@ static enum err check_clocks(const struct node *node, const struct members *from
                    after.up, after.up + after.down);
 }
 
-/* Whether the change is allowed while an earlier one is moving slots, because the earlier one may be unable to end
- * without it. */
+/* Whether the change is allowed while an earlier operation is still moving slots. That is so for the changes without
+ * which the earlier operation may never end, and for those that take a change back. */
 static bool may_interrupt(const struct node *node, const struct node_member_change *change)
 {
-    /* Slots may be waiting for one more node, or for a new disk of a member. */
+    /* The moving slots may be waiting for one more node, or for the replacement of a member that has lost its disk. */
     if (change->what == NODE_MEMBER_ADD)
         return change->replaces == 0 || find_namesake(&node->membership->table, change) != NULL;
 
-    /* They may be waiting for a node that is down. */
+    /* The moving slots may be waiting for a node that is down. */
     if (change->what == NODE_MEMBER_REMOVE)
         return !node_peer_is_up(node, change->id);
 
     return change->what == NODE_MEMBER_CANCEL || change->what == NODE_MEMBER_UNDRAIN;
 }
 
-/* Refuses a change while an earlier one is still moving slots. */
-static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
+/* Returns an error if an earlier operation is still moving slots, and the change must wait for it. */
+static enum err check_no_running_operation(const struct node *node, const struct node_member_change *change,
+                                           struct why *why)
 {
     const struct members_operation *operation = &node->membership->table.operation;
     if (change->dry_run || may_interrupt(node, change))
@@ -571,23 +602,24 @@ static enum err check_no_other(const struct node *node, const struct node_member
 /* ---- making the next table ------------------------------------------------------------------- */
 
 /* Sets *next to a copy of the current table, with the next revision. */
-static void begin_next(const struct node *node, struct members *next)
+static void copy_as_next_revision(const struct node *node, struct members *next)
 {
     members_copy(&node->membership->table, next);
     next->revision++;
 }
 
+/* Sets the number of replicas of each slot in `next`. A count of 0 leaves it unchanged. */
 static enum err set_replica_count(struct members *next, uint8_t count, struct why *why)
 {
-    if (count == 0) /* the slots are only placed again */
+    if (count == 0)
         return OK;
     next->replica_count = count;
     return check_learners(next, why);
 }
 
-/* Applies the change to the members in next, but does not plan where the slots go. */
-static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
-                            struct why *why)
+/* Applies the requested change to `next`, but does not plan new places for the slots. */
+static enum err apply_to_members(const struct node *node, struct node_member_change *change, struct members *next,
+                                 struct why *why)
 {
     switch (change->what) {
     case NODE_MEMBER_ADD:
@@ -601,9 +633,9 @@ static enum err change_rows(const struct node *node, struct node_member_change *
     case NODE_MEMBER_UNDRAIN:
         return edit_row(next, change->id, undrain, why);
     case NODE_MEMBER_CANCEL:
-        return cancel(node, change->revision, next, why);
+        return cancel_operation(node, change->revision, next, why);
     case NODE_MEMBER_FINALIZE:
-        return finalize(next, why);
+        return finalize_upgrade(next, why);
     case NODE_MEMBER_PLAN:
         return set_replica_count(next, change->replica_count, why);
     case NODE_MEMBER_WHATS:
@@ -612,7 +644,7 @@ static enum err change_rows(const struct node *node, struct node_member_change *
     return OK;
 }
 
-static struct placement_down find_down(const struct node *node)
+static struct placement_down list_down_nodes(const struct node *node)
 {
     struct placement_down ret = {0};
     for (uint32_t i = 0; i < node->peers_count; i++)
@@ -621,29 +653,30 @@ static struct placement_down find_down(const struct node *node)
     return ret;
 }
 
-/* Places the slots for the change. A new number of replicas leaves as many of them as possible on nodes that are up.
- * Other changes must not depend on which node happens to be restarting. next must have an active voter. */
+/* Plans the places of all slots in `next`, which must have an active member that is no learner. If the number of
+ * replicas changes, the plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not
+ * depend on which node happens to be restarting. */
 static void place_slots(const struct node *node, struct members *next)
 {
     struct placement_down down = {0};
     if (next->replica_count != node->membership->table.replica_count)
-        down = find_down(node);
+        down = list_down_nodes(node);
     bool is_placed = placement_plan_around(next, node->groups_count, &down);
     assert(is_placed);
 }
 
-/* Applies the change to the rows and the places of next, and starts its operation. */
+/* Applies the change to the rows and the places of `next`, and records it there as a running operation. */
 static enum err apply_change(const struct node *node, struct node_member_change *change, struct members *next,
                              struct why *why)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *namesake = find_namesake(table, change);
 
-    /* A member that is up has not lost its disk. */
+    /* A node takes over the name of a member only if that member has lost its disk. A member that is up has not. */
     if (namesake != NULL && node_peer_is_up(node, namesake->id))
         return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
 
-    enum err err = change_rows(node, change, next, why);
+    enum err err = apply_to_members(node, change, next, why);
     if (err != OK)
         return err;
     if (namesake != NULL)
@@ -668,12 +701,13 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
                            struct why *why)
 {
     const struct members *table = &node->membership->table;
-    begin_next(node, next);
+    copy_as_next_revision(node, next);
 
-    /* Bring the rows up to date first, because the checks depend on incarnations and feature levels. */
+    /* Bring the rows up to date first, because the checks depend on incarnations and feature levels. The cluster's
+     * level is 0 until it is set for the first time. */
     (void)update_rows(node, next);
     if (next->feature_level == 0)
-        next->feature_level = common_level(next);
+        next->feature_level = highest_common_level(next);
 
     enum err err = apply_change(node, change, next, why);
     if (err != OK)
@@ -688,7 +722,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     err = check_clocks(node, table, next, why);
     if (err != OK)
         return err;
-    return check_no_other(node, change, why);
+    return check_no_running_operation(node, change, why);
 }
 
 /* ---- proposing it ---------------------------------------------------------------------------- */
@@ -696,7 +730,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 /* Whether this leader's log may have a table that is not applied yet. Only leaders propose tables, so such a table is
  * from an earlier term, or is the last one that this node has proposed. Other entries do not matter: in a busy slot,
  * some are always waiting to be applied. */
-static bool is_behind(const struct node *node)
+static bool may_have_unapplied_table(const struct node *node)
 {
     const struct group *group = &node->groups[0];
     struct raft_status status;
@@ -710,14 +744,14 @@ static bool is_behind(const struct node *node)
 bool change_must_wait(const struct node *node)
 {
     const struct group *group = &node->groups[0];
-    return group->role != RAFT_LEADER || replica_is_halted(group) || is_behind(node);
+    return group->role != RAFT_LEADER || replica_is_halted(group) || may_have_unapplied_table(node);
 }
 
-/* Asserts that `row` may follow `old` as the row of one member. The assertions hold for every `old` that a valid
- * table can have. */
+/* Asserts that a member's row may change from `old`, in the current table, to `row`, in the next one. Name and
+ * incarnation never change, and a removal is final. */
 static void assert_row_follows(const struct node *node, const struct members_row *old, const struct members_row *row)
 {
-    assert(row != NULL); /* its id must stay taken */
+    assert(row != NULL); /* rows are never deleted, so that no id is used twice */
     assert(strcmp(row->name, old->name) == 0);
     if (old->incarnation != 0)
         assert(row->incarnation == old->incarnation);
@@ -725,11 +759,11 @@ static void assert_row_follows(const struct node *node, const struct members_row
         assert(row->state == MEMBERS_REMOVED);
     } else if (row->state == MEMBERS_REMOVED) {
         assert(old->state == MEMBERS_LEAVING);
-        assert(announce_count_settled(node) == node->groups_count); /* no slot needs it */
+        assert(announce_count_settled(node) == node->groups_count); /* no slot needs the member */
     }
 }
 
-/* Asserts that `next` may follow the current table. */
+/* Asserts that `next` is a valid successor of the current table. */
 static void assert_follows(const struct node *node, const struct members *next)
 {
     const struct members *table = &node->membership->table;
@@ -747,9 +781,10 @@ static void assert_follows(const struct node *node, const struct members *next)
     }
 }
 
+/* Appends a command that stores `next` to the Raft log of slot 0, and sets *ret_pos to its position there. */
 static enum err propose_table(struct node *node, const struct members *next, struct raft_pos *ret_pos)
 {
-    assert(!is_behind(node)); /* one table at a time */
+    assert(!may_have_unapplied_table(node)); /* one table at a time */
     assert_follows(node, next);
 
     struct buf buf = BUF_INIT;
@@ -774,13 +809,14 @@ enum err change_propose(struct node *node, const struct members *next)
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
-/* Answers the call with the plan of a valid change. Unless it is a dry run, the call first waits until `next` is
- * applied. */
-static void carry_out(struct group *group, struct node_call *call, const struct node_member_change *change,
-                      const struct members *next)
+/* Carries out a change that has been validated, and whose result is `next`. The call's answer is the plan: which
+ * slots move where. A dry run is answered at once. Otherwise this function proposes `next`, and
+ * member_change_applied sends the answer when that table is applied. */
+static void propose_and_answer(struct group *group, struct node_call *call, const struct node_member_change *change,
+                               const struct members *next)
 {
     struct node *node = group->node;
-    const struct placement_progress progress = {.slots = node->groups_count, .down = find_down(node)};
+    const struct placement_progress progress = {.slots = node->groups_count, .down = list_down_nodes(node)};
     call->answer = placement_encode(&node->membership->table, next, &progress);
     if (change->dry_run) {
         waiter_finish(node, call, OK, NULL);
@@ -805,6 +841,8 @@ void member_change(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct node_member_change change;
+
+    /* route_to_leader takes over the call unless this node leads slot 0. */
     if (route_to_leader(group, call))
         return;
     if (!placement_read_change(blob_bytes(call->command), &change)) {
@@ -812,6 +850,7 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
+    /* A halted replica applies no entries, because one of them needs damaged data. */
     if (replica_is_halted(group)) {
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
@@ -819,7 +858,7 @@ void member_change(struct group *group, struct node_call *call)
 
     /* The next table must be built on the newest one. */
     table_refresh(node);
-    if (is_behind(node)) {
+    if (may_have_unapplied_table(node)) {
         route_postpone(group, call, ERR_CONFIG_PENDING, "the leader is still applying its log: retry in a moment");
         return;
     }
@@ -833,10 +872,11 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
-    /* A new node is probed first. Its answer brings the call here again. */
+    /* Before a node is added, a probe checks which node listens at its address (probe.c). The answer to the probe
+     * brings the call here again. */
     bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
     if (!awaits_probe)
-        carry_out(group, call, &change, &next);
+        propose_and_answer(group, call, &change, &next);
     members_done(&next);
 }
 
@@ -856,19 +896,21 @@ void member_placement(struct group *group, struct node_call *call)
         return;
 
     table_refresh(node);
+
+    /* With the same table as old and new one, placement_encode reports progress instead of a plan. */
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
                                                 .moves_settled = announce_count_settled_moves(node),
-                                                .down = find_down(node)};
+                                                .down = list_down_nodes(node)};
     call->answer = placement_encode(table, table, &progress);
     waiter_finish(node, call, OK, NULL);
 }
 
 /* ---- changes without a request --------------------------------------------------------------- */
 
-/* Unlike change_make_table, this function does not check that majorities are up, because no slot loses a member that is
- * up. */
+/* Unlike change_make_table, this function does not check that majorities are up. The successor, which loses its
+ * slots, is down, so no slot loses a member that is up. */
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next)
 {
     const struct members *table = &node->membership->table;
@@ -876,7 +918,7 @@ void change_make_return(const struct node *node, const struct members_row *row, 
     assert(successor != NULL);
     assert(node_peer_is_up(node, row->id));
 
-    begin_next(node, next);
+    copy_as_next_revision(node, next);
     inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
     operation_cancel_additions(next, row->name, node_time_ms(node));
@@ -891,20 +933,22 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     if (!members_is_live(members_find(table, node->options.id)))
         return why_set(why, ERR_CONFLICT, "the member table does not have this node as a member");
 
-    begin_next(node, &next);
+    /* This node may have been alone so far, and its row may lack its incarnation. */
+    copy_as_next_revision(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
 
-    /* Add a row for each chosen node. `change` keeps the last one, which the operation then names. */
+    /* Add a row for each chosen node. An operation names only one node, so `change` keeps the last one. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
-            change.id = 0;
+            change.id = 0; /* add_row chooses the id */
             memcpy(change.name, member->name, sizeof(change.name));
             (void)snprintf(change.address, sizeof(change.address), "%s", member->address);
             err = add_row(&next, &change, why);
         }
     }
 
+    /* Spread the slots over all nodes, and propose the table. */
     if (err == OK) {
         (void)placement_plan(&next, node->groups_count);
         operation_start(table, &next, &change, node_time_ms(node));
@@ -916,7 +960,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
 
 /* Ends the running operations and marks leaving nodes as removed, once all slots are settled. Returns whether next
  * changed. */
-static bool end_changes(const struct node *node, struct members *next)
+static bool end_operations_if_settled(const struct node *node, struct members *next)
 {
     if (announce_count_settled(node) < node->groups_count)
         return false;
@@ -941,39 +985,40 @@ static bool have_all_connected(const struct members *table)
     return true;
 }
 
-/* Turns a copy of the initial table into revision 1. Returns whether to propose it, which is so when all initial
- * members have connected: the table then records their incarnations. */
+/* Fills in `next`, a copy of the initial table, with what the members have reported about themselves. Returns
+ * whether to propose it as revision 1. That is so when there are several members and all have connected, so that the
+ * table records their incarnations. */
 static bool make_first_revision(const struct node *node, struct members *next)
 {
     if (members_is_single(node))
         return false;
     (void)update_rows(node, next);
     if (next->feature_level == 0)
-        next->feature_level = common_level(next);
+        next->feature_level = highest_common_level(next);
     return have_all_connected(next);
 }
 
-/* Records in next what has happened since the current table was made: news from the members, and the end of
- * operations. Returns whether next changed. */
-static bool record_news(const struct node *node, struct members *next)
+/* Records in `next` what has happened since the current table was made: what the members have reported about
+ * themselves, the end of operations, and the cluster's first feature level. Returns whether `next` changed. */
+static bool record_developments(const struct node *node, struct members *next)
 {
     bool has_changed = update_rows(node, next);
     bool needs_level = next->feature_level == 0 && have_all_connected(next);
-    has_changed |= end_changes(node, next);
+    has_changed |= end_operations_if_settled(node, next);
     if (needs_level)
-        next->feature_level = common_level(next);
+        next->feature_level = highest_common_level(next);
     return has_changed || needs_level;
 }
 
-void change_second(struct node *node)
+void change_each_second(struct node *node)
 {
     if (change_must_wait(node))
         return;
 
     struct members next = {0};
-    begin_next(node, &next);
+    copy_as_next_revision(node, &next);
     bool is_initial = node->membership->table.revision == 0;
-    bool is_due = is_initial ? make_first_revision(node, &next) : record_news(node, &next);
+    bool is_due = is_initial ? make_first_revision(node, &next) : record_developments(node, &next);
     if (is_due)
         (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);

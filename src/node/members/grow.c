@@ -27,7 +27,19 @@
  * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
  * members connect within seconds. A blank node to which such a member has connected begins no cluster (bootstrap.c).
- * If the cluster has already begun, the node raises other_cluster. */
+ * If the cluster has already begun, the node raises other_cluster.
+ *
+ * Terms:
+ *   - listed: named in the option 'cluster.members'. A listed node is *missing* if the member table has never had
+ *     its name.
+ *   - member table: the cluster's own record of its nodes. The Raft group of slot 0 (node->groups[0]) stores it.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - round: one probe of each missing node, one after the other.
+ *   - dispute: the time in which this node refuses writes, because another node has the data of another cluster.
+ *   - unknown member: a node that has data of this cluster, although the member table lacks it.
+ *   - relative: a cluster that a restore has made from this one, or the reverse. This node may have *stopped*
+ *     serving in favour of a relative. A restored node is *unused* until a client writes or a node joins
+ *     (restored.c). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,8 +58,8 @@ enum {
     LOG_EVERY_MS = 30000
 };
 
-/* Returns the first index from `at` on in options.members whose name the cluster has never had, or members_count if
- * there is none. Removed nodes are skipped, because only an operator may add them again. */
+/* Returns the index of the first missing node in options.members, from index `at` on, or members_count if there is
+ * none. A removed node is not missing, because only an operator may add it again. */
 static uint32_t next_missing(const struct node *node, uint32_t at)
 {
     while (at < node->options.members_count &&
@@ -80,7 +92,8 @@ static void note_obstacle(struct node *node, const char *text)
               LOG_QUOTED(text));
 }
 
-/* Adds all nodes that can be added with one change of the table. This node is the only member, so it leads slot 0. */
+/* Adds all nodes that the last round has found addable, with one change of the table. This node is the only member,
+ * so it leads slot 0. */
 static void add_together(struct node *node)
 {
     assert(is_alone(node));
@@ -97,6 +110,7 @@ static void add_together(struct node *node)
     log_info("node", "adding nodes of 'cluster.members'", "listed=%u", node->options.members_count);
 }
 
+/* Called when the request of add_one has ended. After a failure, a later round tries again. */
 static void on_added(struct node_call *call, void *arg)
 {
     struct node *node = arg;
@@ -108,7 +122,8 @@ static void on_added(struct node_call *call, void *arg)
     free(call);
 }
 
-/* Asks the leader of slot 0, which may be another node by now, to add the node. */
+/* Asks the leader of slot 0 to add the listed node `member`. A restored cluster that already has several nodes grows
+ * in this way, because another node may be its leader by now. */
 static void add_one(struct node *node, const struct node_member *member)
 {
     assert(!node->membership->growth.is_adding);
@@ -124,18 +139,18 @@ static void add_one(struct node *node, const struct node_member *member)
                                .arg = node};
 
     node->membership->growth.is_adding = true;
-    if (node_submit(node, call, NULL) != OK) { /* this node is stopping, or serves nothing */
+    if (node_submit(node, call, /* why */ NULL) != OK) { /* this node is stopping, or serves nothing */
         node->membership->growth.is_adding = false;
         free(call);
     }
 }
 
-/* Adds the nodes that the last round of probes has found empty. */
+/* Adds the nodes that the last round has found addable: all at once if this node is alone, and else the first one. */
 static void add_found(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
-    assert(growth->relative.id == 0); /* this data directory might be an old one */
-    assert(!node->membership->restored.is_replaced);
+    assert(growth->unknown_member.id == 0); /* this data directory might be an old one */
+    assert(!node->membership->restored.is_stopped);
 
     uint32_t at = next_missing(node, 0);
     while (at < node->options.members_count && !growth->is_addable[at])
@@ -149,21 +164,22 @@ static void add_found(struct node *node)
         add_one(node, &node->options.members[at]);
 }
 
-/* Starts the probe of the listed node with index `at`. grow_found gets the answer. */
-static void ask(struct node *node, uint32_t at)
+/* Starts the probe of the listed node with index `at`. grow_found gets the answer. If the probe cannot be sent, no
+ * probe is pending afterwards. */
+static void probe_listed_node(struct node *node, uint32_t at)
 {
     assert(at < node->options.members_count);
-    assert(node->membership->growth.number == 0); /* one probe at a time */
+    assert(node->membership->growth.probe_number == 0); /* one probe at a time */
     const struct node_member *member = &node->options.members[at];
     uint64_t number = ++node->membership->probes;
-    bool is_asked = node->world.probe(node->world.arg, number, member->address);
-    node->membership->growth.at = at;
-    node->membership->growth.number = is_asked ? number : 0;
+    bool is_sent = node->world.probe(node->world.arg, number, member->address);
+    node->membership->growth.probed_at = at;
+    node->membership->growth.probe_number = is_sent ? number : 0;
 }
 
-/* Makes the node refuse writes exactly while the alarm other_cluster is raised. An operator may clear the alarm at
- * any time. */
-static void follow_alarm(struct node *node)
+/* Makes the node refuse writes (node->is_disputed) exactly while the alarm other_cluster is raised, and shows the
+ * alarm's text in /readyz. The alarm decides, because an operator may clear it at any time. */
+static void match_dispute_to_alarm(struct node *node)
 {
     struct node_alarm alarms[NODE_ALARM_KINDS];
     const char *text = NULL;
@@ -181,54 +197,58 @@ static void follow_alarm(struct node *node)
 /* Clears the alarm other_cluster, so that the node accepts writes again. */
 static void end_dispute(struct node *node)
 {
-    node->membership->growth.stranger[0] = 0;
-    enum err err = node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, NULL);
+    node->membership->growth.disputed_name[0] = 0;
+    enum err err = node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, /* why */ NULL);
     assert(err == OK || err == ERR_NOT_FOUND);
-    follow_alarm(node);
+    match_dispute_to_alarm(node);
 }
 
 /* Makes the node refuse writes, and logs why. The alarm other_cluster must be raised. */
 static void refuse_writes(struct node *node)
 {
-    follow_alarm(node);
+    match_dispute_to_alarm(node);
     log_error("node", "another node has data of its own: this node refuses writes", "detail=%s",
               LOG_QUOTED(node->notice));
 }
 
-/* Notes a node with data of this cluster, if the member table lacks it. A call does not replace what a probe has
- * found. */
-static void note_relative(struct node *node, node_id id, bool is_probed)
+/* Records node `id`, which has data of this cluster, as an unknown member if the member table lacks it. This node
+ * then refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise it has only
+ * called, which does not replace the record of a probe. */
+static void note_unknown_member(struct node *node, node_id id, bool is_probed)
 {
     struct growth *growth = &node->membership->growth;
     if (members_find(&node->membership->table, id) == NULL) {
-        if (is_probed || !growth->relative.is_probed)
-            growth->relative = (struct relative){id, is_probed, node->now_ms};
+        if (is_probed || !growth->unknown_member.is_probed)
+            growth->unknown_member = (struct unknown_member){.id = id, .is_probed = is_probed, .met_ms = node->now_ms};
         rejection_update(node);
     }
 }
 
-/* Handles another node that has data, and was probed or has called while this node is the only member. The comment at
- * the top of the file lists the cases. */
-static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs,
-                    bool is_probed)
+/* Handles another node that has data, if this node is the only member. `theirs` is the identity of that node's
+ * cluster. is_probed says that a probe has found the node; otherwise it has called. The comment at the top of the
+ * file lists the cases. */
+static void handle_node_with_data(struct node *node, node_id id, const char *name,
+                                  const struct cluster_identity *theirs, bool is_probed)
 {
-    const struct cluster_identity *own = &node->membership->identity;
+    const struct cluster_identity *ours = &node->membership->identity;
     struct growth *growth = &node->membership->growth;
     if (!is_alone(node))
         return;
 
-    bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id;
-    if (cluster_identity_is_same(theirs, own) && !is_copy) {
-        note_relative(node, id, is_probed);
+    /* The other node belongs to this cluster. If it also has this node's id, it has a copy of this data directory. */
+    bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
+    if (cluster_identity_is_same(theirs, ours) && !is_copy) {
+        note_unknown_member(node, id, is_probed);
         return;
     }
 
-    /* This cluster is a later relative of the other one: a restore has made it. restored.c decides that case. */
-    if (cluster_identity_is_later(own, theirs))
+    /* A restore has made this cluster from the other one. restored.c handles that case. */
+    if (cluster_identity_is_later(ours, theirs))
         return;
 
+    /* Begin a dispute, or prolong it. A saved alarm, one that outlasts a restart, needs no renewal. */
     if (is_probed)
-        (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
+        (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
     growth->disputed_ms = node->now_ms;
     if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
@@ -243,10 +263,11 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
         buf_printf(&text,
                    "node %s has data of the cluster %s, this node of the cluster %s: stop the wrong one, move "
                    "its data directory aside, and start it with the right one or with none",
-                   name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+                   name, cluster_identity_text(theirs).text, cluster_identity_text(ours).text);
     }
 
-    /* Only what a probe has found outlasts a restart. grow_tick ends the alarm of a call. */
+    /* Only what a probe has found outlasts a restart: alarm_raise saves the alarm, and alarm_hold does not.
+     * grow_tick ends the alarm when the calls stop. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     else
@@ -262,31 +283,33 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
 
-    /* An unknown caller may be a member of a cluster whose listed nodes have all lost their disks. */
-    bool is_young = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
-    bool is_new = members_is_blank(node) || is_young;
+    /* While this node is blank, or soon after a blank start, remember a caller that the table does not know. It may
+     * be a member of a cluster whose listed nodes have all lost their disks. */
+    bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
+    bool is_new = members_is_blank(node) || has_just_started_blank;
     if (is_new && !table_knows_name(&membership->table, name)) {
         (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
         growth->caller_identity = *identity;
     }
 
-    dispute(node, from, name, identity, false);
+    handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_called_by_relative(node, name);
 }
 
+/* Whether this node was one of several nodes that created the cluster together. */
 static bool began_with_others(const struct node *node)
 {
     return node->membership->first.rows_count > 1;
 }
 
-/* Raises other_cluster if this node has begun a new cluster with others, although the node that connected earlier
- * (growth->caller) belongs to a different one. Called once this node is no longer blank. */
-static void check_caller(struct node *node)
+/* Begins a dispute if this node has created a new cluster with others, although a node of a different cluster has
+ * called it as a member (growth->caller). Then clears that record. Called once this node is no longer blank. */
+static void check_earlier_caller(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    bool is_stranger = !cluster_identity_is_same(&growth->caller_identity, node_identity(node));
-    if (began_with_others(node) && is_stranger && !atomic_load(&node->is_disputed)) {
+    bool is_of_other_cluster = !cluster_identity_is_same(&growth->caller_identity, node_identity(node));
+    if (began_with_others(node) && is_of_other_cluster && !atomic_load(&node->is_disputed)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
@@ -296,8 +319,9 @@ static void check_caller(struct node *node)
     growth->caller[0] = 0;
 }
 
-/* Handles the answer to the probe of a listed node. Returns whether that node can be added. */
-static bool check_probed(struct node *node, const struct node_member *member, const struct node_found *found)
+/* Handles `found`, the answer to the probe of the listed node `member`. Returns whether that node can be added. If
+ * not, records why. */
+static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
     struct why why = {0};
     enum err err = probe_check(node, member->name, member->address, found, &why);
@@ -314,7 +338,7 @@ static bool check_probed(struct node *node, const struct node_member *member, co
     bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
     if (is_listed_node && !cluster_identity_is_none(&found->identity)) {
         note_obstacle(node, why.text);
-        dispute(node, found->node, member->name, &found->identity, true);
+        handle_node_with_data(node, found->node, member->name, &found->identity, /* is_probed */ true);
         return false;
     }
 
@@ -324,9 +348,10 @@ static bool check_probed(struct node *node, const struct node_member *member, co
     }
 
     /* The node is blank. If it had the data of another cluster before, that dispute is over. */
-    if (strcmp(node->membership->growth.stranger, member->name) == 0)
+    if (strcmp(node->membership->growth.disputed_name, member->name) == 0)
         end_dispute(node);
 
+    /* The other node must list this node too. */
     if (!found->accepts) {
         (void)why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
                       node->options.name);
@@ -339,49 +364,56 @@ static bool check_probed(struct node *node, const struct node_member *member, co
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct growth *growth = &node->membership->growth;
-    if (growth->number == 0 || growth->number != number)
+    if (growth->probe_number == 0 || growth->probe_number != number)
         return false;
 
-    growth->number = 0;
-    growth->is_addable[growth->at] = check_probed(node, &node->options.members[growth->at], found);
-    growth->is_ready &= growth->is_addable[growth->at];
+    growth->probe_number = 0;
+    growth->is_addable[growth->probed_at] = handle_probe_answer(node, &node->options.members[growth->probed_at], found);
+    growth->are_all_addable &= growth->is_addable[growth->probed_at];
 
     /* Probe the next listed node. Only a complete round can add nodes. */
-    uint32_t next = next_missing(node, growth->at + 1);
+    uint32_t next = next_missing(node, growth->probed_at + 1);
     if (next < node->options.members_count) {
-        ask(node, next);
+        probe_listed_node(node, next);
         return true;
     }
 
-    growth->has_asked = true;
+    growth->has_probed_all = true;
 
     /* Add no node if this data directory may be an old one, or if this node has stopped. */
-    if (growth->relative.id != 0 || node->membership->restored.is_replaced || node->is_failed)
+    if (growth->unknown_member.id != 0 || node->membership->restored.is_stopped || node->is_failed)
         return true;
-    if (node->membership->restored.is_unused && !growth->may_serve)
-        return true; /* a node that joins would let this one stop the old cluster, which may still call */
 
-    if (growth->is_ready && is_alone(node))
+    /* An unused node adds no node during the wait after startup. A node that joins would give it the right to stop
+     * the old cluster, whose nodes may still call. */
+    if (node->membership->restored.is_unused && !growth->may_serve)
+        return true;
+
+    /* If all missing nodes are blank, none of them has another cluster's data any more. */
+    if (growth->are_all_addable && is_alone(node))
         end_dispute(node);
+
+    /* A restored node does not wait until all nodes are addable. */
     bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
-    if (growth->is_ready || may_add_some)
+    if (growth->are_all_addable || may_add_some)
         add_found(node);
     return true;
 }
 
-/* Starts a round of probes unless one is running. Returns whether a probe is pending. */
-static bool ask_all(struct node *node)
+/* Starts a round, unless one is running, no node is missing, or this cluster does not grow by itself. Returns
+ * whether a probe is pending. */
+static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     uint32_t first = next_missing(node, 0);
     bool may_grow = is_alone(node) || growth->is_restored;
     if (!may_grow || first == node->options.members_count)
         return false;
-    if (growth->number == 0) {
-        growth->is_ready = true;
-        ask(node, first);
+    if (growth->probe_number == 0) {
+        growth->are_all_addable = true;
+        probe_listed_node(node, first);
     }
-    return growth->number != 0;
+    return growth->probe_number != 0;
 }
 
 enum err grow_rejection(const struct node *node)
@@ -389,33 +421,35 @@ enum err grow_rejection(const struct node *node)
     const struct growth *growth = &node->membership->growth;
     if (growth->is_outdated)
         return ERR_OLD_DIRECTORY;
-    bool is_in_doubt = !growth->may_serve || growth->relative.id != 0;
+    bool is_in_doubt = !growth->may_serve || growth->unknown_member.id != 0;
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
-/* Returns whether the data directory is outdated, because growth->relative, a node with data of this cluster, is still
- * missing from the member table. Waits until slot 0's log is applied, because the log may contain a newer table. */
-static bool check_relative(struct node *node)
+/* Returns whether this node's data directory is outdated, because the member table still lacks the unknown member.
+ * If so, logs that, and makes it permanent if a probe has found that member. Drops the record of the unknown member
+ * if it no longer applies. */
+static bool detect_old_directory(struct node *node)
 {
-    struct relative *relative = &node->membership->growth.relative;
+    struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
     char text[NODE_NOTICE_MAX_BYTES];
     table_refresh(node);
 
-    bool is_member = members_find(&node->membership->table, relative->id) != NULL;
-    bool has_stopped_calling = !relative->is_probed && node->now_ms - relative->met_ms >= CALL_MS;
+    bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
+    bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_MS;
     if (is_member || has_stopped_calling || !is_alone(node)) {
-        *relative = (struct relative){0};
+        *unknown_member = (struct unknown_member){0};
         return false;
     }
 
+    /* The log of slot 0 is applied again after a restart. Wait for that, because the log may contain a newer table. */
     if (node->groups[0].applied < node->groups[0].last_at_start)
         return false;
 
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "
                    "is from a time before that",
-                   (unsigned)relative->id);
-    if (relative->is_probed) {
+                   (unsigned)unknown_member->id);
+    if (unknown_member->is_probed) {
         rejection_set_outdated(node, text);
     } else {
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
@@ -428,7 +462,7 @@ static bool check_relative(struct node *node)
 }
 
 /* Whether the table has other nodes, and all of them have accepted a connection with this node. */
-static bool is_accepted(const struct node *node)
+static bool is_accepted_by_all(const struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
         if (!node_peer_is_up(node, node->peers[i].member.id))
@@ -440,56 +474,63 @@ void grow_tick(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
 
-    /* An alarm that only a call has raised ends when the calls stop. alarm_end keeps the alarm of a probe. */
+    /* A dispute that only a call has begun ends when the calls stop. alarm_end keeps the saved alarm of a probe. */
     if (node->now_ms - growth->disputed_ms >= CALL_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
-    follow_alarm(node);
+    match_dispute_to_alarm(node);
 
     bool has_grown = !is_alone(node) && !began_with_others(node);
-    bool runs_alone = node->options.listen[0] == 0;
+    bool runs_alone = node->options.listen[0] == 0; /* it listens for no peers */
     if (atomic_load(&node->is_disputed) && (has_grown || runs_alone))
         end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
 
+    /* This node was called while it was blank, or soon after, and belongs to a cluster now. */
     if (growth->caller[0] != 0 && !members_is_blank(node))
-        check_caller(node);
+        check_earlier_caller(node);
 
-    if (growth->relative.id != 0)
-        growth->is_outdated = check_relative(node);
+    if (growth->unknown_member.id != 0)
+        growth->is_outdated = detect_old_directory(node);
     else
         growth->is_outdated = false;
 
     /* The wait after startup ends when the listed nodes were probed and unknown members have had time to call, or as
      * soon as all other members have accepted this node. */
     if (!growth->may_serve) {
-        bool has_asked = growth->has_asked;
-        if (!has_asked)
-            has_asked = !ask_all(node); /* without a pending probe, there is no answer to wait for */
-        bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
-        growth->may_serve = (has_asked && has_listened) || is_accepted(node);
+        bool has_probed_all = growth->has_probed_all;
+        if (!has_probed_all)
+            has_probed_all = !start_round(node); /* without a pending probe, there is no answer to wait for */
+        bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= LISTEN_MS;
+        growth->may_serve = (has_probed_all && has_waited_for_calls) || is_accepted_by_all(node);
     }
 
     rejection_update(node);
 }
 
-/* Ends the growth after a restore. From then on, only an operator adds nodes. */
-static void end_restore(struct node *node)
+/* Ends the automatic growth of a restored cluster, once it has several nodes and none is missing. From then on, only
+ * an operator adds nodes. */
+static void end_growth_after_restore(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     if (!growth->is_restored || is_alone(node) || grow_count_missing(node) > 0)
         return;
 
+    /* The stored identity of the old cluster marks this node as restored (bootstrap_boot). An empty value removes
+     * it. */
     growth->is_restored = false;
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
     disk_want_sync(node);
 }
 
-/* Holds the alarm missing_nodes while slots lack copies because listed nodes are not added. */
+/* Keeps the alarm missing_nodes raised while slots lack copies because listed nodes are not added, and ends it
+ * otherwise. */
 static void report_missing(struct node *node)
 {
     const char *obstacle = node->membership->growth.obstacle;
+
+    /* All slots have the same number of copies, so slot 0 stands for all. */
     uint32_t missing = grow_count_missing(node), placed = node->groups[0].place.count;
     uint32_t wanted = peers_count_wanted_copies(node);
-    if (missing == 0 || placed >= wanted || node->membership->restored.is_replaced) {
+    if (missing == 0 || placed >= wanted || node->membership->restored.is_stopped) {
         alarm_end(node, NODE_ALARM_MISSING_NODES);
         return;
     }
@@ -503,14 +544,14 @@ static void report_missing(struct node *node)
     buf_done(&names);
 }
 
-void grow_second(struct node *node)
+void grow_each_second(struct node *node)
 {
-    end_restore(node);
+    end_growth_after_restore(node);
     report_missing(node);
 
     /* A single node postpones its probes until it could add the nodes. A node that has stopped for a relative probes
      * anyway, to learn whether that relative still runs. */
-    bool must_wait = is_alone(node) && change_must_wait(node) && !node->membership->restored.is_replaced;
+    bool must_wait = is_alone(node) && change_must_wait(node) && !node->membership->restored.is_stopped;
     if (!must_wait && !node->membership->has_old_directory)
-        (void)ask_all(node);
+        (void)start_round(node);
 }

@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the nodes that should hold a slot with those that do. The member table gives the slot's *place*, which are
- * its voters, and the learners of all slots. The slot's Raft configuration says which nodes hold it now. */
+ * its voters, and the learners of all slots. The slot's Raft configuration says which nodes hold it now.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). A node *holds* it if the node has a
+ *     replica.
+ *   - learner: a replica without a vote.
+ *   - row: one member's item in the member table. It is *live* until the member is removed.
+ *   - operation: a change of the members, such as adding a node. The table keeps the last one, also after it has
+ *     ended.
+ *   - replacement under one name: a node that has lost its disk returns as a new member with its old name. Both
+ *     members are live until the slots have moved, and the old one can get them back until then (replace.c). */
 #include <string.h>
 
 #include "node/calls/calls.h"
@@ -26,17 +36,18 @@ uint8_t table_learners(const struct node *node, node_id *ids)
     return count;
 }
 
-/* Whether several members that are not removed have the row's name, and one of them is among the slot's nodes (`place`)
- * or is a learner of all slots. */
-static bool shares_place(const struct members *table, const struct members_row *row, const struct members_place *place)
+/* Whether the member `row` takes part in a replacement under one name that concerns a slot: several live members
+ * have its name, and one of them is in the slot's `place` or is a learner of all slots. */
+static bool has_replacement_in_place(const struct members *table, const struct members_row *row,
+                                     const struct members_place *place)
 {
     uint32_t count = 0;
     bool is_placed = false;
     for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *one = &table->rows[i];
-        if (members_is_live(one) && strcmp(one->name, row->name) == 0) {
+        const struct members_row *other = &table->rows[i];
+        if (members_is_live(other) && strcmp(other->name, row->name) == 0) {
             count++;
-            is_placed |= one->learner || members_has(place, one->id);
+            is_placed |= other->learner || members_has(place, other->id);
         }
     }
     return count > 1 && is_placed;
@@ -44,8 +55,9 @@ static bool shares_place(const struct members *table, const struct members_row *
 
 bool members_may_be_former_replica(const struct group *group, node_id id)
 {
-    bool has_any_moved = group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE;
-    return has_any_moved && !members_may_return(group, id);
+    /* The table does not record who held a slot in the past. So after the first operation, any node may have. */
+    bool may_have_moved = group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE;
+    return may_have_moved && !members_may_return(group, id);
 }
 
 /* Whether node `id` held the slot before the operation, and the operation moves the slot. */
@@ -65,20 +77,21 @@ bool members_may_return(const struct group *group, node_id id)
     if (!members_is_live(row))
         return false;
 
-    /* Its removal can still be cancelled. */
+    /* The member is being removed. If an operator cancels that, the slot moves back to the member. */
     if (row->state == MEMBERS_LEAVING && held_before(operation, group->slot, id))
         return true;
 
     /* A replacement under one name can still be reversed. */
-    if (shares_place(table, row, &group->place))
+    if (has_replacement_in_place(table, row, &group->place))
         return true;
 
-    /* A cancelled operation is moving the slot back to it. */
+    /* A cancelled operation may be moving the slot back to the member. */
     return operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id);
 }
 
-/* Whether the member table wants this node to hold the slot. The initial table leaves that to the configuration. */
-static bool is_wanted(const struct group *group)
+/* Whether the member table wants this node to hold the slot. Always true for the initial table (revision 0), so that
+ * the slot's Raft configuration alone decides. */
+static bool is_assigned_here(const struct group *group)
 {
     const struct members *table = &group->node->membership->table;
     node_id self = group->node->options.id;
@@ -102,7 +115,7 @@ void members_config_changed(struct group *group)
 
     /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
      * new configuration. */
-    bool holds = is_member && is_wanted(group) && !replica_is_removed(group);
+    bool holds = is_member && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
         group_touch(group);
@@ -113,8 +126,8 @@ void members_config_changed(struct group *group)
         read_leave(group);
 }
 
-/* Returns false while a running change of the members adds a learner that has not caught up in this slot. After the
- * change, a learner that is down does not keep the slot from counting as settled (table_is_settled). */
+/* Returns false while the running operation adds a learner that has not caught up in this slot, and true in all
+ * other cases. So after the operation, a learner that is down does not keep table_is_settled from returning true. */
 static bool new_learner_is_ready(const struct group *group, const struct raft_status *status)
 {
     const struct node *node = group->node;
@@ -141,7 +154,8 @@ bool table_is_settled(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
     const struct raft_config *config = &status.config;
-    bool is_changing = status.config_pending || config->voters_old_count > 0;
+    bool is_joint = config->voters_old_count > 0; /* between the old voters and the new ones */
+    bool is_changing = status.config_pending || is_joint;
     if (is_changing || !new_learner_is_ready(group, &status))
         return false;
 

@@ -5,7 +5,17 @@
  * Revision 0 is the table with which the cluster began (bootstrap.c). Later revisions come from slot 0's state or from
  * another node (announce.c), and the newest revision wins. Each node stores its copy under a separate key, so that a
  * node without a replica of slot 0 still has it after a restart. The option 'cluster.members' only says which nodes a
- * blank node connects to, and overrides the addresses of members. */
+ * blank node connects to, and overrides the addresses of members.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). Values of the whole node are stored in slot
+ *     0.
+ *   - row: one member's item in the table. It is *live* until the member is removed.
+ *   - peer: what this node knows about a live member while it runs (node->peers). This node is among the peers.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - incarnation: the random id of a data directory; 0: not known yet.
+ *   - learner: a member with a replica of every slot, but without a vote.
+ *   - feature level: the version of the commands and formats that a build can read. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,14 +41,15 @@ static enum err decode_stored(struct bytes bytes, struct members *ret, struct wh
     return err;
 }
 
-/* Reads the table under a key of slot 0 into *ret, which is zeroed. Its revision stays 0 if there is none. */
+/* Reads the table that is stored under `key` in slot 0 into *ret, which the caller has zeroed. If no table is
+ * stored, returns OK and leaves *ret as it is, with revision 0. */
 static enum err table_load(struct store *store, enum store_slot_key key, struct members *ret, struct why *why)
 {
     assert(ret->rows_count == 0);
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
-    enum err err = store_get_slot_value(store, NULL, 0, key, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &bytes);
     if (err == ERR_NOT_FOUND)
         err = OK;
     else if (err != OK)
@@ -77,7 +88,7 @@ void table_put(struct store_batch *batch, const struct members *table)
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, table->revision);
     members_encode(&buf, table);
-    store_put_slot_value(batch, 0, STORE_SLOT_KNOWN_MEMBERS, buf_bytes(&buf));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_KNOWN_MEMBERS, buf_bytes(&buf));
     buf_done(&buf);
 }
 
@@ -106,15 +117,17 @@ void table_from_options(const struct node *node, struct members *ret)
     }
 }
 
-/* Builds a table in which this node is the only member and holds all slots. Used after a restore or a recovery. */
+/* Builds a table in which this node is the only member and holds all slots. It is revision 0 for a node that has no
+ * first table, as after a restore. */
 static void table_of_one(const struct node *node, struct members *ret)
 {
     struct members all = {0};
     table_from_options(node, &all);
     *ret = (struct members){.replica_count = all.replica_count};
 
+    /* Take this node's row from the options, but with its stored id, because the ids in the options are provisional. */
     struct members_row *row = members_insert(ret, node->options.id);
-    *row = *members_find_named(&all, node->options.name, 0);
+    *row = *members_find_named(&all, node->options.name, /* incarnation: any */ 0);
     row->id = node->options.id;
     bool is_placed = placement_plan(ret, node->options.slot_count);
     assert(is_placed);
@@ -134,7 +147,7 @@ const char *node_address_of(const struct node *node, const struct members_row *r
 bool table_may_lead(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
-    if (row == NULL) /* it was added after this table */
+    if (row == NULL) /* the node was added in a later revision of the table */
         return true;
     return row->state == MEMBERS_ACTIVE && !row->learner;
 }
@@ -164,7 +177,9 @@ const struct members_row *table_find_successor(const struct members *table, cons
 {
     if (row == NULL || row->state != MEMBERS_LEAVING)
         return NULL;
-    const struct members_row *named = members_find_named(table, row->name, 0);
+
+    /* members_find_named prefers a member that is not leaving. It finds at least `row` itself. */
+    const struct members_row *named = members_find_named(table, row->name, /* incarnation: any */ 0);
     return named->state == MEMBERS_LEAVING ? NULL : named;
 }
 
@@ -178,6 +193,7 @@ uint32_t table_count_live(const struct members *table)
 
 bool members_is_single(const struct node *node)
 {
+    /* Removed members keep their rows, so they count too. */
     return node->membership->table.rows_count < 2;
 }
 
@@ -195,14 +211,15 @@ static uint32_t count_slots(const struct members *table, const struct members_ro
 }
 
 /* Copies what the table says about a member into its peer. */
-static void describe_peer(const struct node *node, const struct members_row *row, struct peer *peer)
+static void copy_row_to_peer(const struct node *node, const struct members_row *row, struct peer *peer)
 {
     const struct members *table = &node->membership->table;
     peer->member.id = row->id;
     memcpy(peer->member.name, row->name, NAME_SIZE);
     copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
 
-    /* Prefer the HTTP address that the peer reported itself: the table's may predate the peer's last restart. */
+    /* Prefer the HTTP address that the peer has reported in its handshake, because the address in the table may
+     * predate the peer's last restart. The incarnation of a peer is known only after a handshake. */
     bool is_self_reported = peer->incarnation != 0;
     if (row->id == node->options.id)
         copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
@@ -212,11 +229,12 @@ static void describe_peer(const struct node *node, const struct members_row *row
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
     peer->state = row->state;
     peer->learner = row->learner;
-    peer->is_awaited = table->revision != 0 && row->incarnation == 0;
+    peer->is_awaited = table->revision != 0 && row->incarnation == 0; /* added, but not yet connected */
     peer->slots = count_slots(table, row);
 }
 
-/* Warns if the table's number of replicas differs from the option. Warns only once for each number in the table. */
+/* Warns if the table's number of replicas differs from the option. Warns only when that number is new: when it
+ * differs from the one that was published last. */
 static void warn_of_replica_count(const struct node *node)
 {
     unsigned count = node->membership->table.replica_count;
@@ -229,8 +247,9 @@ static void warn_of_replica_count(const struct node *node)
     }
 }
 
-/* Publishes the peers, and what other threads need of the table. These threads read them under view_lock. */
-static void publish(struct node *node, const struct peer *peers, uint32_t count)
+/* Copies the peers, and what other threads need of the table, into struct node. Those threads read the copies under
+ * view_lock. */
+static void publish_peers(struct node *node, const struct peer *peers, uint32_t count)
 {
     static_assert((int)NODE_REMOVED_MAX == (int)MEMBERS_ROWS_MAX, "all rows fit");
     const struct membership *membership = node->membership;
@@ -246,6 +265,7 @@ static void publish(struct node *node, const struct peer *peers, uint32_t count)
 
     node->published_revision = table->revision;
     if (!members_is_blank(node)) {
+        /* Only the 16 hexadecimal digits at the start of the text, without the date. */
         (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
                        cluster_identity_text(&membership->identity).text);
     }
@@ -279,20 +299,22 @@ void table_update_peers(struct node *node)
             notes[count] = *notes_of(node, old);
         }
 
+        /* Every peer may lack the new table. And a peer's refusal of this node's data directory counts only while
+         * this node is blank. */
         notes[count].needs_table = true;
         notes[count].rejects_directory &= members_is_blank(node);
-        describe_peer(node, row, &peers[count]);
+        copy_row_to_peer(node, row, &peers[count]);
         count++;
     }
 
     memcpy(membership->notes, notes, sizeof(notes));
     warn_of_replica_count(node);
-    publish(node, peers, count);
+    publish_peers(node, peers, count);
     free(peers);
 }
 
 /* Adapts the peers, the connections and the groups to a new current table. */
-static void follow_table(struct node *node)
+static void adapt_to_table(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
@@ -307,22 +329,23 @@ static void follow_table(struct node *node)
 
     if (self != NULL && self->state == MEMBERS_REMOVED)
         rejection_set_removed(node, "the member table says so");
-    node->view_due = true;
+    node->view_due = true; /* other threads need a new copy of the node's state */
 }
 
 /* Refuses a table with a higher feature level than this build's, because the cluster may then use commands that this
  * build cannot apply. */
-static enum err check_level(const struct node *node, const struct members *table, struct why *why)
+static enum err check_feature_level(const struct node *node, const struct members *table, struct why *why)
 {
-    uint32_t own = node->options.feature_level;
-    if (table->feature_level <= own)
+    uint32_t supported = node->options.feature_level;
+    if (table->feature_level <= supported)
         return OK;
     return why_set(why, ERR_WRONG_FORMAT,
                    "the cluster uses feature level %u, and this build supports level %u: start a newer build",
-                   table->feature_level, own);
+                   table->feature_level, supported);
 }
 
-/* If this node is the only member, sets its name in the table to the configured name. */
+/* If this node is the only member, sets its name in the table to the configured name. So an operator can rename a
+ * single node. */
 static void rename_self(const struct node *node, struct members *table)
 {
     struct members_row *self = members_find(table, node->options.id);
@@ -350,11 +373,11 @@ void table_set(struct node *node, struct members *table)
     members_done(&node->membership->table);
     node->membership->table = *table;
     *table = (struct members){0};
-    follow_table(node);
+    adapt_to_table(node);
 }
 
-/* Returns why no leader of this cluster can have made the table, or NULL. Rows stay forever, also those of removed
- * members. */
+/* Returns a text that says why the table cannot belong to this cluster, or NULL if it can. A valid table has a row
+ * for this node even after its removal. */
 static const char *find_flaw(const struct node *node, const struct members *table)
 {
     if (members_find(table, node->options.id) == NULL)
@@ -381,7 +404,7 @@ void table_adopt(struct node *node, struct members *table)
         return;
     }
 
-    if (check_level(node, table, &why) != OK) {
+    if (check_feature_level(node, table, &why) != OK) {
         members_done(table);
         node_fail(node, ERR_WRONG_FORMAT, why.text);
         return;
@@ -394,7 +417,8 @@ void table_adopt(struct node *node, struct members *table)
     table_set(node, table);
 }
 
-/* Whether slot 0's table should be read again. False during an install, while the slot's rows are inconsistent. */
+/* Whether the table should be read again from slot 0's state, because entries were applied since the last read.
+ * False while that state is incomplete, as when the leader is replacing it by a copy. */
 static bool may_have_changed(const struct node *node)
 {
     const struct membership *membership = node->membership;
@@ -403,13 +427,15 @@ static bool may_have_changed(const struct node *node)
     return !is_current && replica_is_complete(group);
 }
 
-/* Reads the table only to bring it into the cache, so that table_refresh does not block the loop on the disk. */
+/* Reads the table only to bring it into the cache, so that table_refresh does not block the event loop on the disk.
+ * Called by reads_pass, also on a read thread. Errors are ignored, because table_refresh gets them too. */
 static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
     struct store_value value;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_MEMBERS, &value, &(struct bytes){0});
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_MEMBERS, &value, &(struct bytes){0});
     (void)err;
     store_value_done(&value);
 }
@@ -437,8 +463,10 @@ void table_tick(struct node *node)
     struct membership *membership = node->membership;
     if (!may_have_changed(node))
         return;
-    bool is_first_read = !membership->has_read_table; /* it does not wait for a prefetch */
-    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))
+
+    /* Except for the first read, wait until the table is in the cache. reads_pass returns false meanwhile. */
+    bool is_first_read = !membership->has_read_table;
+    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, /* arg */ 0))
         table_refresh(node);
 }
 
@@ -448,7 +476,7 @@ enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
 
-    /* Start with revision 0. A stored table replaces it. */
+    /* Start with revision 0. load_newest replaces it if a later revision is stored. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
@@ -473,7 +501,7 @@ enum err table_boot(struct node *node, struct why *why)
     err = check_name(node, table, why);
     if (err != OK)
         return err;
-    return check_level(node, table, why);
+    return check_feature_level(node, table, why);
 }
 
 /* ---- driver.h -------------------------------------------------------------------------------- */

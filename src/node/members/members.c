@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the parts of src/node/members, and calls them at each tick and once a second. */
+/* Starts and stops the parts of src/node/members, and calls them at each tick and once a second.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group).
+ *   - member table: lists the nodes, and which of them should hold each slot. Each change raises its *revision*.
+ *   - settled: a slot whose Raft configuration matches the member table.
+ *   - operation: a change of the members, such as adding a node. It lasts until all slots are settled.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - owed, overdue: work that is due, and how late it is. The metrics show this (health/overdue.h). */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -33,8 +41,9 @@ void members_start(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
 
-    /* Skip the wait after startup (grow.c) if this node does not listen for peers, or if every slot needs other
-     * voters. In the second case the node cannot serve apart from its cluster. */
+    /* A node that is the only voter of a slot could serve it with outdated data, while its real cluster runs
+     * elsewhere. So it first waits for other nodes to connect (grow.c). Skip that wait if every slot needs other
+     * voters, or if this node does not listen for peers. */
     bool can_serve_alone = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
@@ -67,9 +76,9 @@ void members_tick(struct node *node)
     restored_tick(node);
 }
 
-/* Records for the metrics since when an operation has been stuck: slots are moving, but the number of settled ones
- * has not changed. Only the leader of slot 0 knows that number. */
-static void watch_operation(struct node *node)
+/* Records for the metrics since when an operation has been stuck: slots are moving, but the number of settled slots
+ * is the same as a second ago. Only the leader of slot 0 knows that number. */
+static void note_stuck_operation(struct node *node)
 {
     struct membership *membership = node->membership;
     uint32_t settled = announce_count_settled(node);
@@ -87,10 +96,13 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
     int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
+
+        /* A stuck operation is reported for each slot that is not settled. */
         if (slot->settled != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
 
-        /* A replica that awaits its removal and gets no updates keeps messages that were deleted meanwhile. */
+        /* A replica that awaits its removal and gets no updates keeps messages that were deleted meanwhile. Their
+         * purge, the removal from the disk, counts as due once the replica has been in that state for allowed_ms. */
         if (slot->stale.blocked_by != NULL)
             overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
                           slot->stale.blocked_by);
@@ -99,12 +111,12 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
 
 void members_second(struct node *node)
 {
-    watch_operation(node);
-    balance_second(node);
-    change_second(node);
-    grow_second(node);
-    replace_second(node);
-    reconfigure_second(node);
-    announce_second(node);
-    removal_second(node);
+    note_stuck_operation(node);
+    balance_each_second(node);
+    change_each_second(node);
+    grow_each_second(node);
+    replace_each_second(node);
+    reconfigure_each_second(node);
+    announce_each_second(node);
+    removal_each_second(node);
 }

@@ -25,12 +25,16 @@ struct peer;
 
 /* Reads the cluster identity and the member table from the store. Call it before the groups are booted. */
 MUST_USE enum err members_boot(struct node *node, struct why *why);
-void members_start(struct node *node); /* after the groups are booted */
+/* Derives the peers, and the slots that this node holds, from the member table. Call it after the groups are booted. */
+void members_start(struct node *node);
 void members_free(struct node *node);
 /* Called in the turn that takes the command of a client, before the disk gets its log entry. */
 void members_note_write(struct node *node);
+/* Runs the work that is due at each tick of the Raft timers. */
 void members_tick(struct node *node);
+/* Runs the work that is due once a second. */
 void members_second(struct node *node);
+/* Adds to the metrics in *ret the work that is late: a stuck change of the members, and the removal of replicas. */
 void members_get_overdue(const struct node *node, struct node_metrics *ret);
 
 /* Whether this node is blank: its data directory belongs to no cluster yet. A blank node must not vote, store
@@ -38,7 +42,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret);
 bool members_is_blank(const struct node *node);
 /* Sets *ret to the initial Raft configuration of a slot that this node starts for the first time. */
 void members_first_config(const struct node *node, slot_id slot, struct raft_config *ret);
-bool members_is_single(const struct node *node); /* the cluster has one node */
+/* Whether the cluster has never had more than one node. */
+bool members_is_single(const struct node *node);
 /* Whether node `id` may have held the slot, and has given it up for good. False if no slot has ever moved. */
 bool members_may_be_former_replica(const struct group *group, node_id id);
 /* Whether member `id` may still have data of the slot, and could become a replica again with that data. This is so
@@ -66,18 +71,23 @@ void replica_returns(struct group *group);
 bool replica_is_leaving(const struct group *group);
 
 /* ---- packets --------------------------------------------------------------------------------- */
-/* Whether the packet may be passed to the Raft core. */
+/* Whether a packet from another node may be passed to the slot's Raft algorithm. */
 bool members_accept(const struct group *group, const struct raft_packet *packet);
 /* Whether the group's Raft timeouts may fire. If not, the caller reports the elapsed time with raft_slept. */
 bool members_may_tick(const struct group *group);
 
 /* ---- calls ----------------------------------------------------------------------------------- */
-void member_change(struct group *group, struct node_call *call); /* NODE_CALL_MEMBER */
+/* Handles NODE_CALL_MEMBER: an operator's request to change the members. */
+void member_change(struct group *group, struct node_call *call);
 /* Finishes the call of a member_change whose command has been applied. result is NULL if the command was applied
  * before the last restart. */
 void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result);
-void member_placement(struct group *group, struct node_call *call);    /* NODE_CALL_PLACEMENT */
-void member_announcement(struct group *group, struct node_call *call); /* NODE_CALL_ANNOUNCE */
-void replica_has_left(struct group *group, struct node_call *call);    /* NODE_CALL_GONE */
+/* Handles NODE_CALL_PLACEMENT: answers with the members, their numbers of slots, and the progress of the last
+ * change. */
+void member_placement(struct group *group, struct node_call *call);
+/* Handles NODE_CALL_ANNOUNCE: another node sends the member table and the slots' leaders. */
+void member_announcement(struct group *group, struct node_call *call);
+/* Handles NODE_CALL_GONE: another node asks the slot's leader whether it may remove its replica. */
+void replica_has_left(struct group *group, struct node_call *call);
 
 #endif

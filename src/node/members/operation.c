@@ -3,7 +3,14 @@
  * the last operation together with the values that it replaced. So the operation survives restarts, any leader of
  * slot 0 can report its progress, and it can be cancelled until it is done. The old values are dropped when it ends.
  * For earlier operations, the table keeps only their state and times. An operation is done when all slots are
- * *settled*: their Raft configurations match the table. */
+ * *settled*: their Raft configurations match the table.
+ *
+ * Terms:
+ *   - row: one member's item in the member table.
+ *   - place: the nodes to which the table assigns a slot, which is a shard of the data.
+ *   - revision: the version of the table. An operation is identified by the revision that began it, and the API
+ *     shows it as the job 'members-REVISION'.
+ *   - `from` and `next`: the table before a change, and the table that is being built. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +18,8 @@
 #include "base/alloc.h"
 #include "node/members/placement.h"
 
-/* Records the old state of each member that the operation changes. */
+/* Records in next->operation the old state of each member that the operation changes, so that a cancel can restore
+ * it. A member that the operation adds is recorded with the state 0. */
 static void record_rows(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
@@ -30,7 +38,7 @@ static void record_rows(const struct members *from, struct members *next)
     }
 }
 
-/* Records the previous nodes of each slot that the operation moves. */
+/* Records in next->operation the old place of each slot that the operation moves, so that a cancel can restore it. */
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
@@ -40,9 +48,9 @@ static void record_moves(const struct members *from, struct members *next)
             operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
 }
 
-/* Appends the previous operation to next->earlier, without its undo information. If it is still running, it will end
- * together with the new operation, when all slots are settled. */
-static void keep_earlier(const struct members *from, struct members *next)
+/* Appends the last operation of `from` to next->earlier, without the old values that a cancel would need. If that
+ * operation is still running, it will end together with the new one, when all slots are settled. */
+static void archive_last_operation(const struct members *from, struct members *next)
 {
     assert(next->earlier_count <= MEMBERS_EARLIER_MAX);
     if (from->operation.state == MEMBERS_OPERATION_NONE)
@@ -54,6 +62,7 @@ static void keep_earlier(const struct members *from, struct members *next)
         memmove(&next->earlier[0], &next->earlier[1], next->earlier_count * sizeof(next->earlier[0]));
     }
 
+    /* The two arrays belong to `from`, so the copy must not point to them. */
     struct members_operation *kept = &next->earlier[next->earlier_count++];
     *kept = from->operation;
     kept->rows = NULL;
@@ -64,10 +73,10 @@ static void keep_earlier(const struct members *from, struct members *next)
 void operation_start(const struct members *from, struct members *next, const struct node_member_change *change,
                      uint64_t wall_ms)
 {
-    assert(next->revision == from->revision + 1); /* it names the operation */
+    assert(next->revision == from->revision + 1); /* the new revision identifies the operation */
     assert(change->what != NODE_MEMBER_CANCEL);
 
-    keep_earlier(from, next);
+    archive_last_operation(from, next);
     members_operation_clear(&next->operation);
 
     next->operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
@@ -84,9 +93,9 @@ void operation_start(const struct members *from, struct members *next, const str
 }
 
 /* Frees the old values that the operation has recorded for a cancel. */
-static void forget_changes(struct members_operation *operation)
+static void free_old_values(struct members_operation *operation)
 {
-    assert(operation->state != MEMBERS_OPERATION_RUNNING); /* a cancel would need them */
+    assert(operation->state != MEMBERS_OPERATION_RUNNING); /* a cancel would need the old values */
     free(operation->rows);
     free(operation->moves);
     operation->rows = NULL;
@@ -95,21 +104,21 @@ static void forget_changes(struct members_operation *operation)
 }
 
 /* Marks the operation as done. Returns false if it was not running. */
-static bool end_one(struct members_operation *operation, uint64_t wall_ms)
+static bool end_if_running(struct members_operation *operation, uint64_t wall_ms)
 {
     if (operation->state != MEMBERS_OPERATION_RUNNING)
         return false;
     operation->state = MEMBERS_OPERATION_DONE;
     operation->ended_ms = wall_ms;
-    forget_changes(operation);
+    free_old_values(operation);
     return true;
 }
 
 bool operation_end(struct members *next, uint64_t wall_ms)
 {
-    bool has_ended = end_one(&next->operation, wall_ms);
+    bool has_ended = end_if_running(&next->operation, wall_ms);
     for (uint32_t i = 0; i < next->earlier_count; i++)
-        has_ended |= end_one(&next->earlier[i], wall_ms);
+        has_ended |= end_if_running(&next->earlier[i], wall_ms);
     return has_ended;
 }
 
@@ -126,7 +135,7 @@ bool operation_is_adding(const struct members *table, node_id id)
     return is_adding(&table->operation, id);
 }
 
-/* As operation_cancel_additions, for one operation of the table. */
+/* Marks the operation as cancelled if it is running, and has added a member with this name that is now leaving. */
 static void cancel_addition(const struct members *table, struct members_operation *operation, const char *name,
                             uint64_t wall_ms)
 {
@@ -136,7 +145,7 @@ static void cancel_addition(const struct members *table, struct members_operatio
     if (row->state != MEMBERS_LEAVING || strcmp(row->name, name) != 0)
         return;
 
-    bool was_running = end_one(operation, wall_ms);
+    bool was_running = end_if_running(operation, wall_ms);
     if (was_running)
         operation->state = MEMBERS_OPERATION_CANCELLED;
 }
@@ -189,6 +198,7 @@ static void restore_rows(struct members *next)
     }
 }
 
+/* Whether node `id` may hold slots: it is a member, and is neither leaving nor removed. */
 static bool may_hold(const struct members *table, node_id id)
 {
     const struct members_row *row = members_find(table, id);
@@ -202,6 +212,7 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
     if (err != OK)
         return err;
 
+    /* Restore the old values. The operation has a replica_count only if it has changed that number. */
     restore_rows(next);
     if (operation->replica_count != 0)
         next->replica_count = operation->replica_count;
@@ -225,6 +236,6 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
 
     operation->state = MEMBERS_OPERATION_CANCELLED;
     operation->ended_ms = wall_ms;
-    forget_changes(operation);
+    free_old_values(operation);
     return OK;
 }

@@ -8,8 +8,17 @@
  *   4. While a node has at least two slots more than another one, a slot moves between them. If
  *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
- * A slot's *place* is the set of its nodes. The result depends only on the member table, and on the nodes that the
- * caller names as down. These come before all other criteria, and take no part in step 4. */
+ * The result depends only on the member table, and on the nodes that the caller names as down. Avoiding a node that is
+ * down comes before all other criteria, and such a node takes no part in step 4.
+ *
+ * Terms:
+ *   - slot: a shard of the data. Its *place* is the set of nodes that hold its replicas.
+ *   - holder: a node that may hold slots. Its *load* is the number of slots that it holds.
+ *   - zone: a group of nodes that can fail together, such as a rack.
+ *   - draining: a node that should give up its slots. A holder that is draining or down has a *handicap*.
+ *   - burden: what speaks against a holder for one slot: first its handicap, then other replicas in its zone, then
+ *     its load.
+ *   - learner: a node with a non-voting replica of every slot. It is no holder. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,7 +39,7 @@ struct planner {
     const struct placement_down *down;
     struct holder holders[MEMBERS_LIVE_MAX];
     uint32_t holders_count;
-    uint32_t want; /* replicas per slot */
+    uint32_t replicas_wanted; /* replicas per slot */
 };
 
 bool placement_is_down(const struct placement_down *down, node_id id)
@@ -41,7 +50,8 @@ bool placement_is_down(const struct placement_down *down, node_id id)
     return false;
 }
 
-/* Returns how little a node is suited to hold slots: 0 if it is active and up, and the most if it is down. */
+/* Returns how unsuited a node is to hold slots: 0 if it is active and up, 1 if it is draining, 2 if it is down, and
+ * 3 if both. */
 static unsigned handicap_of(const struct holder *holder)
 {
     return 2u * holder->is_down + holder->is_draining;
@@ -70,7 +80,7 @@ static struct holder *find_holder(struct planner *planner, node_id id)
 }
 
 /* Removes the node from the slot's place, and lowers its load if it is a holder. */
-static void take(struct planner *planner, struct members_place *place, node_id id)
+static void remove_from_place(struct planner *planner, struct members_place *place, node_id id)
 {
     assert(members_has(place, id));
     uint8_t kept = 0;
@@ -87,7 +97,7 @@ static void take(struct planner *planner, struct members_place *place, node_id i
 }
 
 /* Inserts the id, and keeps the ids in ascending order. */
-static void insert(struct members_place *place, node_id id)
+static void insert_id(struct members_place *place, node_id id)
 {
     assert(place->count < RAFT_MEMBERS_MAX);
     uint8_t at = place->count++;
@@ -97,14 +107,16 @@ static void insert(struct members_place *place, node_id id)
 }
 
 /* Adds a holder to the slot's place, and raises its load. */
-static void give(struct planner *planner, struct members_place *place, node_id id)
+static void add_to_place(struct planner *planner, struct members_place *place, node_id id)
 {
-    insert(place, id);
+    insert_id(place, id);
     find_holder(planner, id)->load++;
 }
 
-/* Counts the slot's replicas in a zone, without the node `except`. Returns 0 for the zone "", which stands for none. */
-static uint32_t count_zone(struct planner *planner, const struct members_place *place, const char *zone, node_id except)
+/* Counts the replicas of a slot (`place`) in `zone`, without that on the node `except`. Returns 0 for "", the zone
+ * of nodes that have none. */
+static uint32_t count_in_zone(struct planner *planner, const struct members_place *place, const char *zone,
+                              node_id except)
 {
     uint32_t ret = 0;
     for (uint8_t i = 0; i < place->count && zone[0] != 0; i++) {
@@ -126,7 +138,7 @@ static struct burden burden_of(struct planner *planner, const struct members_pla
                                node_id except)
 {
     return (struct burden){.handicap = handicap_of(holder),
-                           .in_zone = count_zone(planner, place, holder->zone, except),
+                           .in_zone = count_in_zone(planner, place, holder->zone, except),
                            .load = holder->load};
 }
 
@@ -139,9 +151,9 @@ static bool is_lighter(struct burden a, struct burden b)
     return a.load < b.load;
 }
 
-/* Finds the node to add: the one with the lightest burden. `except` is the node that it would replace, or 0. Returns
- * NULL if all nodes hold the slot. */
-static struct holder *find_best(struct planner *planner, const struct members_place *place, node_id except)
+/* Returns the best node to add to a slot's place: the holder outside it with the lightest burden. `except` is the
+ * node that it would replace, or 0. Returns NULL if the place has all holders. */
+static struct holder *find_best_to_add(struct planner *planner, const struct members_place *place, node_id except)
 {
     struct holder *best = NULL;
     struct burden lightest = {0};
@@ -158,8 +170,8 @@ static struct holder *find_best(struct planner *planner, const struct members_pl
     return best;
 }
 
-/* Finds the replica to remove: the one on the node with the heaviest burden. */
-static struct holder *find_worst(struct planner *planner, const struct members_place *place)
+/* Returns the best node to remove from a slot's place: the one with the heaviest burden. */
+static struct holder *find_best_to_remove(struct planner *planner, const struct members_place *place)
 {
     struct holder *worst = NULL;
     struct burden heaviest = {0};
@@ -175,46 +187,48 @@ static struct holder *find_worst(struct planner *planner, const struct members_p
 }
 
 /* Step 1: drops the nodes that may no longer hold the slot, and counts the load of the others. */
-static void keep(struct planner *planner, struct members_place *place)
+static void keep_allowed_holders(struct planner *planner, struct members_place *place)
 {
     struct members_place old = *place;
     *place = (struct members_place){0};
     for (uint8_t i = 0; i < old.count; i++)
         if (find_holder(planner, old.ids[i]) != NULL)
-            give(planner, place, old.ids[i]);
+            add_to_place(planner, place, old.ids[i]);
 }
 
 /* Step 2: moves replicas that share a zone to zones without a replica. */
 static void spread_zones(struct planner *planner, struct members_place *place)
 {
+    /* Each iteration moves one replica, so the greatest number of replicas bounds the loop. */
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
-        struct holder *worst = find_worst(planner, place);
-        bool shares_zone = count_zone(planner, place, worst->zone, worst->id) > 0;
+        struct holder *worst = find_best_to_remove(planner, place);
+        bool shares_zone = count_in_zone(planner, place, worst->zone, worst->id) > 0;
         if (!shares_zone)
             return;
 
-        struct holder *best = find_best(planner, place, worst->id);
+        struct holder *best = find_best_to_add(planner, place, worst->id);
         if (best == NULL || handicap_of(best) > 0)
             return;
-        bool is_zone_free = count_zone(planner, place, best->zone, worst->id) == 0;
+        bool is_zone_free = count_in_zone(planner, place, best->zone, worst->id) == 0;
         if (!is_zone_free)
             return;
 
-        take(planner, place, worst->id);
-        give(planner, place, best->id);
+        remove_from_place(planner, place, worst->id);
+        add_to_place(planner, place, best->id);
     }
 }
 
 /* Returns the place of a slot that can move between the two nodes without worsening its spread over zones, or NULL. */
-static struct members_place *find_move(struct planner *planner, const struct holder *from, const struct holder *to)
+static struct members_place *find_movable_slot(struct planner *planner, const struct holder *from,
+                                               const struct holder *to)
 {
     for (uint32_t i = 0; i < planner->table->places_count; i++) {
         struct members_place *place = &planner->table->places[i];
         if (!members_has(place, from->id) || members_has(place, to->id))
             continue;
 
-        uint32_t in_new_zone = count_zone(planner, place, to->zone, from->id);
-        uint32_t in_old_zone = count_zone(planner, place, from->zone, from->id);
+        uint32_t in_new_zone = count_in_zone(planner, place, to->zone, from->id);
+        uint32_t in_old_zone = count_in_zone(planner, place, from->zone, from->id);
         if (in_new_zone <= in_old_zone)
             return place;
     }
@@ -224,16 +238,17 @@ static struct members_place *find_move(struct planner *planner, const struct hol
 /* Moves one slot from one node to the other. Returns false if no slot can move. */
 static bool move_one(struct planner *planner, const struct holder *from, const struct holder *to)
 {
-    struct members_place *place = find_move(planner, from, to);
+    struct members_place *place = find_movable_slot(planner, from, to);
     if (place == NULL)
         return false;
-    take(planner, place, from->id);
-    give(planner, place, to->id);
+    remove_from_place(planner, place, from->id);
+    add_to_place(planner, place, to->id);
     return true;
 }
 
-/* Searches breadth first for the shortest chain of moves from holder `first` to one with at least two slots fewer.
- * Returns the index of that holder, or `first` if there is none. parent[k] becomes the holder that gives k a slot. */
+/* Searches breadth first for the shortest chain of moves from holder `first` to a holder with at least two slots
+ * fewer. Returns that holder, or `first` if there is none. For each holder k of the chain, parent[k] becomes the
+ * holder that gives k a slot. All these values are indexes in planner->holders. */
 static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t parent[MEMBERS_LIVE_MAX])
 {
     uint32_t queue[MEMBERS_LIVE_MAX], count = 0;
@@ -247,7 +262,7 @@ static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t par
             const struct holder *to = &planner->holders[k];
             if (is_seen[k] || handicap_of(to) > 0)
                 continue;
-            if (find_move(planner, from, to) == NULL)
+            if (find_movable_slot(planner, from, to) == NULL)
                 continue;
 
             is_seen[k] = true;
@@ -276,8 +291,8 @@ static bool move_by_chain(struct planner *planner, uint32_t first)
     return true;
 }
 
-/* Step 4: moves one slot away from a node with the most slots. Returns false if the load is even, or if zones forbid
- * every move. */
+/* Step 4: moves one slot away from a node with the most slots, to a node with at least two fewer. Nodes with a
+ * handicap take no part. Returns false if the load is even, or if zones forbid every move. */
 static bool move_to_emptiest(struct planner *planner)
 {
     const struct holder *from = NULL, *to = NULL;
@@ -315,11 +330,12 @@ bool placement_is_equal(const struct members_place *a, const struct members_plac
 
 void placement_substitute(struct members *table, node_id from, node_id to)
 {
+    /* This planner has no holders, so remove_from_place has no load to adjust. */
     struct planner planner = {.table = table};
     for (uint32_t i = 0; i < table->places_count; i++) {
         if (members_has(&table->places[i], from)) {
-            take(&planner, &table->places[i], from);
-            insert(&table->places[i], to);
+            remove_from_place(&planner, &table->places[i], from);
+            insert_id(&table->places[i], to);
         }
     }
 }
@@ -327,7 +343,7 @@ void placement_substitute(struct members *table, node_id from, node_id to)
 /* Asserts that the slot has the wanted number of replicas, on different nodes that may hold it. */
 static void assert_placed(struct planner *planner, const struct members_place *place)
 {
-    assert(place->count == planner->want);
+    assert(place->count == planner->replicas_wanted);
     for (uint8_t i = 0; i < place->count; i++)
         assert(find_holder(planner, place->ids[i]) != NULL);
     for (uint8_t i = 1; i < place->count; i++)
@@ -348,8 +364,9 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
         add_holders(&planner, MEMBERS_DRAINING);
     if (planner.holders_count == 0)
         return false;
-    planner.want = MIN(planner.holders_count, table->replica_count);
+    planner.replicas_wanted = MIN(planner.holders_count, table->replica_count);
 
+    /* A new table has no places yet. */
     if (table->places_count != slots) {
         free(table->places);
         table->places = alloc_zero((slots + 1) * sizeof(*table->places));
@@ -357,20 +374,20 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     }
 
     for (uint32_t i = 0; i < slots; i++)
-        keep(&planner, &table->places[i]);
+        keep_allowed_holders(&planner, &table->places[i]);
 
     /* Steps 2 and 3. Surplus replicas, as after a lower replica_count, are removed here too. */
     for (uint32_t i = 0; i < slots; i++) {
         struct members_place *place = &table->places[i];
         spread_zones(&planner, place);
-        while (place->count > planner.want)
-            take(&planner, place, find_worst(&planner, place)->id);
-        while (place->count < planner.want)
-            give(&planner, place, find_best(&planner, place, 0)->id);
+        while (place->count > planner.replicas_wanted)
+            remove_from_place(&planner, place, find_best_to_remove(&planner, place)->id);
+        while (place->count < planner.replicas_wanted)
+            add_to_place(&planner, place, find_best_to_add(&planner, place, /* except */ 0)->id);
     }
 
-    /* Each step evens out two nodes, so there are at most as many steps as replicas. */
-    for (uint32_t i = 0; i < slots * planner.want; i++)
+    /* Step 4. Each iteration evens out two nodes, and the number of all replicas bounds the loop. */
+    for (uint32_t i = 0; i < slots * planner.replicas_wanted; i++)
         if (!move_to_emptiest(&planner))
             break;
 

@@ -17,11 +17,13 @@ struct placement_down {
     uint32_t count;
     node_id ids[NODE_MEMBERS_MAX];
 };
+/* Whether `down` lists the node. */
 bool placement_is_down(const struct placement_down *down, node_id id);
 /* As placement_plan, but nodes that are down are the first to lose a replica, and the last to get one. */
 bool placement_plan_around(struct members *table, uint32_t slots, const struct placement_down *down);
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
+/* Whether the two sets have the same nodes. */
 bool placement_is_equal(const struct members_place *a, const struct members_place *b);
 
 /* ---- placement_codec.c: the bodies of membership calls --------------------------------------- */
@@ -52,7 +54,7 @@ void operation_cancel_additions(struct members *next, const char *name, uint64_t
  * that it changed.
  * Errors: ERR_NOT_FOUND or ERR_CONFLICT if the operation cannot be cancelled. next is then invalid. */
 enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms, struct why *why);
-const struct members_operation *operation_find_earlier(const struct members *table,
-                                                       uint64_t revision); /* NULL: there is none */
+/* Returns the operation that began with `revision`, among those before the last one. Returns NULL if there is none. */
+const struct members_operation *operation_find_earlier(const struct members *table, uint64_t revision);
 
 #endif

@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the bodies of membership calls: a requested change, and the placement of slots that is
- * returned as a plan or as progress. Each ..._fields function both writes and reads its value, see base/codec.h. */
+ * returned as a plan or as progress. Each ..._fields function both writes and reads its value, see base/codec.h.
+ *
+ * Terms:
+ *   - call: a request to the cluster, which may be sent on to another node.
+ *   - member table (struct members): lists the nodes, one *row* each, and the *place* of each slot: the nodes that
+ *     should hold that shard of the data.
+ *   - placement (struct node_placement): the answer to the operator. It describes the change from the table `from`
+ *     to the table `to`, or the progress of the last operation if both are the same table.
+ *   - operation: a change of the members, such as adding a node. A *move* is a slot that it gives another place.
+ *   - settled: a slot whose Raft configuration matches the member table.
+ *
+ * The last argument of codec_u8, codec_u32, codec_u64 and codec_count is the highest valid value. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,6 +39,8 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     codec_bool(codec, &change->learner);
     codec_bool(codec, &change->dry_run);
     codec_u64(codec, &change->id, WIRE_NODE_ID_MAX);
+
+    /* Only a node that is added may leave the choice of its id to the cluster. */
     codec_check(codec, change->id > 0 || change->what == NODE_MEMBER_ADD);
     codec_u64(codec, &change->replaces, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &change->revision);
@@ -41,7 +54,10 @@ struct blob *node_member_encode(const struct node_member_change *change)
 {
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
+
+    /* A writer only reads the struct, so casting away const is safe. */
     change_fields(&codec, (struct node_member_change *)change);
+
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     return ret;
@@ -57,7 +73,7 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret)
 /* ---- placements: from the tables of members -------------------------------------------------------- */
 
 /* Counts the slots that the table assigns to the node. */
-static uint32_t slots_of(const struct members *table, node_id id)
+static uint32_t count_slots(const struct members *table, node_id id)
 {
     uint32_t ret = 0;
     for (uint32_t i = 0; i < table->places_count; i++)
@@ -72,7 +88,7 @@ static const struct members_place *place_of(const struct members *table, uint32_
     return slot < table->places_count ? &table->places[slot] : &nowhere;
 }
 
-/* Lists the members that are not removed, each with its number of slots before and after the change. */
+/* Adds to the placement the members that are not removed, each with its number of slots before and after the change. */
 static void add_nodes(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->rows_count; i++) {
@@ -83,15 +99,15 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
         *node = (struct node_placed){.id = row->id,
                                      .state = row->state,
                                      .learner = row->learner,
-                                     .slots_before = slots_of(from, row->id),
-                                     .slots_after = slots_of(to, row->id)};
+                                     .slots_before = count_slots(from, row->id),
+                                     .slots_after = count_slots(to, row->id)};
         static_assert(sizeof(node->zone) == sizeof(row->zone), "a zone is copied as a whole");
         memcpy(node->zone, row->zone, sizeof(node->zone));
         memcpy(node->name, row->name, sizeof(node->name));
     }
 }
 
-/* Lists the slots whose nodes differ between the two tables. */
+/* Adds to the placement the slots whose nodes differ between the two tables. */
 static void add_moves(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->places_count; i++) {
@@ -118,6 +134,8 @@ static uint8_t count_fewest_up(const struct members *table, const struct placeme
     return ret;
 }
 
+/* Converts an operation of the member table to its form in a placement. `moves` is the number of slots that it must
+ * bring up to date, and moves_settled how many of them are done. */
 static struct node_operation operation_of(const struct members_operation *operation, uint32_t moves,
                                           uint32_t moves_settled)
 {
@@ -145,7 +163,9 @@ static struct node_placement *placement_of(const struct members *from, const str
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
-    bool is_plan = from != to || to->revision == 0; /* no move has started yet */
+    /* In a plan, and in a table that has never changed, no move has started yet. So exactly the slots that stay
+     * where they are count as settled. */
+    bool is_plan = from != to || to->revision == 0;
     ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
 
     /* Adding a learner moves no slot, but copies every slot. So its progress is counted over all slots. */
@@ -154,6 +174,7 @@ static struct node_placement *placement_of(const struct members *from, const str
     else
         ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
 
+    /* Earlier operations keep no list of their moves, so their progress is counted over all slots too. */
     ret->earlier_count = to->earlier_count;
     for (uint32_t i = 0; i < to->earlier_count; i++)
         ret->earlier[i] = operation_of(&to->earlier[i], progress->slots, progress->settled);
@@ -190,7 +211,7 @@ static void move_fields(struct codec *codec, struct node_move *move)
     wire_ids_fields(codec, move->to, &move->to_count);
 }
 
-/* Writes or reads a placement up to moves_count. The caller handles the moves. */
+/* Writes or reads all fields of a placement except its array of moves, which the caller handles. */
 static void placement_fields(struct codec *codec, struct node_placement *placement)
 {
     CODEC_NUMBERS(codec, &placement->revision);
@@ -231,7 +252,7 @@ struct node_placement *node_placement_decode(struct bytes bytes)
     struct codec codec = codec_reader(bytes, NULL);
     placement_fields(&codec, ret);
 
-    /* Only now is the number of moves known, which are stored at the end of the struct. */
+    /* The moves are an array at the end of the struct. Their number is known only now, so make room for them. */
     ret = alloc_resize(ret, 1, sizeof(*ret) + ret->moves_count * sizeof(ret->moves[0]));
     for (uint32_t i = 0; i < ret->moves_count; i++)
         move_fields(&codec, &ret->moves[i]);

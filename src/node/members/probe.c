@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Probes a node before it is added to the cluster: connects to its address and reads its identity. So the operator
  * learns at once of a wrong address, cluster or name, a data directory that is not empty, or a build that is too
- * old. */
+ * old.
+ *
+ * grow.c and replace.c send probes too. Each probe has a number, by which node_found matches the answer to its
+ * sender.
+ *
+ * A *call* (struct node_call) is here the operator's request to add the node; waiter_finish answers it. A *feature
+ * level* is the version of the commands and formats that a build can read. */
 #include <string.h>
 
 #include "node/calls/calls.h"
@@ -12,6 +18,7 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
     if (call->priv.is_probed)
         return false;
 
+    /* The call waits under the number of the probe, by which node_found finds it. */
     uint64_t number = ++node->membership->probes;
     if (!node->world.probe(node->world.arg, number, change->address))
         return false;
@@ -44,6 +51,7 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                        found->name, address, name);
     }
 
+    /* `speaks` is false if the two nodes have no protocol version in common. */
     if (!found->speaks || found->feature_level < level) {
         return why_set(why, ERR_CONFLICT,
                        "node %s supports feature level %u%s, and the cluster uses level %u: start it with "
@@ -58,6 +66,7 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                        name, found->slot_count, node->groups_count);
     }
 
+    /* Only a node with an empty data directory has no cluster identity. */
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has data of another cluster, %s: to add it, stop it, move its data directory "
@@ -74,6 +83,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct node_member_change change;
     struct why why = {0};
 
+    /* The answer arrives between two turns of the event loop, so the time of the last turn is out of date. */
     node->now_ms = node_now_us(node) / 1000;
     node->world.wake(node->world.arg); /* the loop's next turn sends the result */
 
@@ -83,7 +93,8 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
 
-    /* The call is validated again from the start, because the table may have changed during the probe. */
+    /* Take the call out of the list in which it has waited. member_change validates it again from the start, because
+     * the member table may have changed during the probe. */
     list_remove(&call->priv.link);
     call->priv.is_probed = true;
     enum err err = probe_check(node, change.name, change.address, found, &why);

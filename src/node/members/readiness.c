@@ -6,7 +6,15 @@
  *
  * The measure for a replica is its age: the time since it last had applied all committed entries. Unlike a number of
  * entries, the age does not grow with the load. It does grow while the replica has no leader, because this node
- * cannot tell whether the others have stopped or continue without it. */
+ * cannot tell whether the others have stopped or continue without it.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). This node *holds* it if it has a replica.
+ *   - place: the nodes that the member table assigns to a slot. They may differ from its voters while the slot
+ *     moves.
+ *   - tick: the period of the Raft timers. The age of a replica is raft_status.stale_ticks.
+ *   - amnesia: a replica has lost log entries that it had acknowledged.
+ *   - install: the leader replaces the data of a replica by a copy of its own. */
 #include <stdio.h>
 
 #include "node/members/state.h"
@@ -24,9 +32,10 @@ static bool is_joining(const struct node *node)
     return !is_member || operation_is_adding(table, node->options.id);
 }
 
-/* Returns whether another member with this node's name is replacing this one, and updates the notice for /readyz.
- * The two members cannot run at the same time, so the successor's slots lack a replica while this node runs. */
-static bool follow_successor(struct node *node)
+/* Returns whether this node is *superseded*: another member with the same name, its successor, is replacing it. If
+ * so, says that in /readyz. The two members cannot run at the same time, so the successor's slots lack a replica
+ * while this node runs. */
+static bool report_if_superseded(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, members_find(table, node->options.id));
@@ -39,7 +48,7 @@ static bool follow_successor(struct node *node)
                        (unsigned)successor->id);
     }
 
-    /* Other files set the notice too, so clear it only if this function has set it. */
+    /* Other files set the text for /readyz too, so clear it only if this function has set it. */
     if (is_superseded || node->membership->is_superseded)
         members_notice(node, text);
     node->membership->is_superseded = is_superseded;
@@ -55,12 +64,14 @@ static bool is_cut_off(const struct node *node)
     return up <= node->peers_count / 2;
 }
 
-/* Whether most voters of the slot are down, although this node reaches most of the cluster. In that case no node serves
- * the slot. */
-static bool has_stopped(const struct group *group)
+/* Whether the slot has no majority of its voters up, although this node reaches most of the cluster. In that case no
+ * node serves the slot. */
+static bool slot_lacks_majority(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* Without a replica, this node knows the voters only from the member table. */
     const node_id *voters = group->holds ? status.config.voters : group->place.ids;
     uint32_t count = group->holds ? status.config.voters_count : group->place.count;
 
@@ -70,7 +81,8 @@ static bool has_stopped(const struct group *group)
     return up <= count / 2 && !is_cut_off(group->node);
 }
 
-/* Whether this node knows no leader of the slot, while another node may know one. */
+/* Whether this node knows no leader of the slot, while another node may know one. Also records in led_ms when this
+ * node last knew one. */
 static bool lacks_leader(struct group *group)
 {
     const struct node *node = group->node;
@@ -85,45 +97,52 @@ static bool lacks_leader(struct group *group)
     if (slot->led_ms == 0 || is_cut_off(node))
         return true;
 
-    /* An election affects all nodes alike. */
+    /* An election may still be running, which affects all nodes alike. */
     if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
         return false;
 
     /* If most voters are down, no other node knows a leader either. */
     if (group->holds)
-        return !has_stopped(group);
+        return !slot_lacks_majority(group);
 
-    /* Without a replica, a node knows what the leader of slot 0 has announced. */
-    return group->reported_leader != 0 && !has_stopped(&node->groups[0]);
+    /* Without a replica, this node knows only what the leader of slot 0 has announced. If that is "no leader", or if
+     * slot 0 has no majority and so announces nothing, other nodes are no better off. */
+    return group->reported_leader != 0 && !slot_lacks_majority(&node->groups[0]);
 }
 
-/* Whether the slot keeps this node from being ready. Until the node has been ready once, every slot that it holds or
- * is assigned counts, because it may be a voter without knowing it yet. Afterwards, a slot that is moving here
- * counts only once this node votes in it. Otherwise removing one node would make all others unready. */
+/* Whether the slot keeps this node from being ready, because its replica here is missing, incomplete or older than
+ * max_ticks. Until the node has been up to date once (was_up_to_date), every slot that it holds or is assigned
+ * counts, because it may be a voter without knowing it yet. Afterwards, a slot that is moving here counts only once
+ * this node votes in it. Otherwise removing one node would make all others unready. */
 static bool is_behind(const struct group *group, uint64_t max_ticks)
 {
     const struct node *node = group->node;
     bool was_up_to_date = node->membership->was_up_to_date;
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_placed = members_has(&group->place, node->options.id);
+
+    /* The slot is moving here. */
     if (is_placed && !votes)
         return !was_up_to_date;
 
     /* A replica that is moving away counts until the leader confirms the move (remove_replica.c). An empty replica does
      * not count, because no such confirmation is ever requested for it. */
     bool is_moving_away = votes && group->last.index > 0 && !replica_is_leaving(group) && !replica_is_removed(group);
+
+    /* Ignore a slot that needs no replica here. And the only voter of a slot cannot be behind another one. */
     bool may_be_needed = !was_up_to_date && (is_placed || is_moving_away);
-    bool counts = group->holds || may_be_needed;
-    if (!counts || group_is_only_voter(group))
+    bool is_needed_here = group->holds || may_be_needed;
+    if (!is_needed_here || group_is_only_voter(group))
         return false;
 
+    /* The replica is damaged or incomplete. */
     struct raft_status status;
     raft_status(group->raft, &status);
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
         return true;
 
-    /* No replica of a stopped slot is more recent than this one. */
-    bool is_like_others = was_up_to_date && has_stopped(group);
+    /* If the slot has no majority, nothing is committed. Its replicas then grow old on all nodes alike. */
+    bool is_like_others = was_up_to_date && slot_lacks_majority(group);
     return status.stale_ticks > max_ticks && !is_like_others;
 }
 
@@ -131,9 +150,9 @@ struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* The two limits keep the result from changing back and forth. */
+    /* A node that is up to date gets the more generous limit, so that the result does not change back and forth. */
     uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
-    struct node_readiness ret = {.is_joining = follow_successor(node) || is_joining(node)};
+    struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += lacks_leader(&node->groups[slot]);
         if (is_behind(&node->groups[slot], max_ticks)) {

@@ -14,7 +14,16 @@
  *
  * The next step follows from the table and the configuration alone, so a new leader continues where the last
  * one stopped. A node moves at most MOVES_MAX slots at a time. A node that may not lead (draining, leaving)
- * transfers its leaderships. */
+ * transfers its leaderships.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). Its Raft *configuration* lists its voters,
+ *     and its *learners*: replicas without a vote.
+ *   - member table: says which nodes should be the slot's voters (its *place*), and which nodes are *permanent*
+ *     learners of all slots.
+ *   - complete: a replica that is up, and has stored and applied nearly the whole log.
+ *   - install: the leader replaces the stored data (*rows*) of a replica by a copy of its own.
+ *   - incarnation: the random id of a node's data directory. */
 #include <string.h>
 
 #include "node/members/state.h"
@@ -39,17 +48,18 @@ static void add_id(node_id *ids, uint8_t *count, node_id id)
 
 /* Whether the table records the node's incarnation. Until it does, the node must not become a voter, because another
  * data directory could vote under its id. */
-static bool is_recorded(const struct node *node, node_id id)
+static bool has_recorded_incarnation(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
     return row != NULL && row->incarnation != 0;
 }
 
 /* A peer's applied index is only as recent as its last packet, so it is compared with the leader's applied index of
- * two seconds ago. */
+ * two seconds ago (applied[2]). Until that is known, the commit index is used. */
 bool peer_is_complete(const struct group *group, const struct raft_status *status,
                       const struct raft_progress_status *peer)
 {
+    /* The peer must answer, must not have lost log entries (amnesia), and must be receiving new entries normally. */
     if (!peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
 
@@ -67,6 +77,7 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
     return id == status->self || (peer != NULL && peer_is_complete(group, status, peer));
 }
 
+/* Whether node `id` has told this leader that its rows are damaged. */
 static bool is_damaged(const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
@@ -75,25 +86,25 @@ static bool is_damaged(const struct raft_status *status, node_id id)
 
 static bool may_become_voter(const struct group *group, const struct raft_status *status, node_id id)
 {
-    return is_complete(group, status, id) && !is_damaged(status, id) && is_recorded(group->node, id);
+    return is_complete(group, status, id) && !is_damaged(status, id) && has_recorded_incarnation(group->node, id);
 }
 
-static bool is_same(const struct raft_config *config, const struct raft_config *target)
+static bool is_same_config(const struct raft_config *config, const struct raft_config *target)
 {
     return config->voters_count == target->voters_count && config->learners_count == target->learners_count &&
            memcmp(config->voters, target->voters, sizeof(config->voters[0]) * config->voters_count) == 0 &&
            memcmp(config->learners, target->learners, sizeof(config->learners[0]) * config->learners_count) == 0;
 }
 
-/* Whether the node is a member of the slot, or is up and so can become one. */
+/* Whether the node is in the slot's configuration already, or is up and so can be added to it. */
 static bool is_reachable(const struct group *group, const struct raft_config *config, node_id id)
 {
     return wire_ids_have(config->voters, config->voters_count, id) ||
            wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
-/* Whether a learner of the configuration `target` that is up still has to catch up or to become a voter. The slot then
- * counts against MOVES_MAX. `learners` lists the nodes that the member table keeps as learners permanently. */
+/* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up, and still has to catch
+ * up or to become a voter. `learners` lists the `count` permanent learners, which only have to catch up. */
 static bool is_moving(const struct group *group, const struct raft_status *status, const struct raft_config *target,
                       const node_id *learners, uint8_t count)
 {
@@ -115,9 +126,9 @@ static bool has_new_learner(const struct raft_config *config, const struct raft_
     return false;
 }
 
-/* Whether node `id` must become a learner for a while: it is one of two voters and has damaged rows. As a voter, it
- * would block all commits during its repair. */
-static bool must_pause(const struct raft_status *status, node_id id)
+/* Whether node `id` must become a learner for a while: it has damaged rows, and it and this leader are the only two
+ * voters. As a voter, it would block all commits during its repair. */
+static bool must_give_up_vote(const struct raft_status *status, node_id id)
 {
     const struct raft_config *config = &status->config;
     if (config->voters_count != 2 || !is_damaged(status, id))
@@ -125,9 +136,11 @@ static bool must_pause(const struct raft_status *status, node_id id)
     return wire_ids_have(config->voters, 2, id) && wire_ids_have(config->voters, 2, status->self);
 }
 
-/* Sets *ret to the configuration that the table asks for. Keeps this node as a voter if no other voter can lead. */
-static void set_final(const struct raft_status *status, const struct members_place *place, const node_id *learners,
-                      uint8_t learners_count, struct raft_config *ret)
+/* Sets *ret to the configuration that the member table asks for: the nodes of `place` as voters, and the permanent
+ * `learners`. Keeps this node as a voter if the rows of all those voters are damaged, because none of them could
+ * lead. */
+static void make_final_config(const struct raft_status *status, const struct members_place *place,
+                              const node_id *learners, uint8_t learners_count, struct raft_config *ret)
 {
     bool can_lead = false;
     *ret = (struct raft_config){0};
@@ -147,11 +160,11 @@ static void set_final(const struct raft_status *status, const struct members_pla
 struct config_step {
     struct raft_config config; /* the configuration to propose */
     bool is_move;              /* a node is being brought up to date */
-    bool begins;               /* this step adds a learner */
+    bool begins_move;          /* this step adds a learner */
 };
 
-/* Computes the slot's next configuration change. Returns false if none is possible now; ret->is_move is set even
- * then. */
+/* Computes in *ret the slot's next change of configuration: step 1 or step 2 at the top of the file. Returns false
+ * if none is needed or possible now; ret->is_move is set even then. */
 static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
     assert(!status->config_pending); /* one change at a time */
@@ -160,32 +173,34 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     const struct members_place *place = &group->place;
     struct raft_config target = {0};
 
-    /* The permanent learners. One that is no member yet is left out while it is down. */
-    node_id all[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
-    uint8_t all_count = table_learners(group->node, all);
+    /* Build `target`, the configuration of step 1. It has the permanent learners, except those that are down and not
+     * in the configuration yet. One that is a voter now stays so until step 2. */
+    node_id permanent[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
+    uint8_t permanent_count = table_learners(group->node, permanent);
     uint8_t learners_count = 0;
-    for (uint8_t i = 0; i < all_count; i++) {
-        if (!is_reachable(group, config, all[i]))
+    for (uint8_t i = 0; i < permanent_count; i++) {
+        if (!is_reachable(group, config, permanent[i]))
             continue;
-        learners[learners_count++] = all[i];
-        if (!wire_ids_have(config->voters, config->voters_count, all[i]))
-            add_id(target.learners, &target.learners_count, all[i]);
+        learners[learners_count++] = permanent[i];
+        if (!wire_ids_have(config->voters, config->voters_count, permanent[i]))
+            add_id(target.learners, &target.learners_count, permanent[i]);
     }
 
-    /* The voters stay as they are for now. The nodes of the place that do not vote yet become learners. */
+    /* The voters stay as they are for now, unless the other one of two is damaged. The nodes of the place that do
+     * not vote in `target` become learners. */
     memcpy(target.voters, config->voters, sizeof(target.voters));
     target.voters_count = config->voters_count;
-    uint32_t unready = 0, complete = 0;
+    uint32_t unready_count = 0, complete_count = 0;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
-        complete += is_complete(group, status, id);
-        if (must_pause(status, id)) {
+        complete_count += is_complete(group, status, id);
+        if (must_give_up_vote(status, id)) {
             target.voters[0] = status->self;
             target.voters[1] = 0;
             target.voters_count = 1;
         }
         if (!wire_ids_have(target.voters, target.voters_count, id)) {
-            unready += !may_become_voter(group, status, id);
+            unready_count += !may_become_voter(group, status, id);
             if (is_reachable(group, config, id))
                 add_id(target.learners, &target.learners_count, id);
         }
@@ -193,57 +208,59 @@ static bool next_step(const struct group *group, const struct raft_status *statu
 
     *ret = (struct config_step){.config = target,
                                 .is_move = is_moving(group, status, &target, learners, learners_count),
-                                .begins = has_new_learner(config, &target)};
-    if (!is_same(config, &target))
+                                .begins_move = has_new_learner(config, &target)};
+    if (!is_same_config(config, &target))
         return true; /* step 1 */
 
     /* The voters change only when all new ones are ready, and a majority of the place is complete. */
-    if (unready > 0 || complete <= place->count / 2u)
+    if (unready_count > 0 || complete_count <= place->count / 2u)
         return false;
-    set_final(status, place, learners, learners_count, &ret->config);
-    return !is_same(config, &ret->config); /* step 2 */
+    make_final_config(status, place, learners, learners_count, &ret->config);
+    return !is_same_config(config, &ret->config); /* step 2 */
 }
 
-/* Whether this leader can change the configuration now. Raft requires that it has committed an entry of its own term
- * (read_ready), and that no other change is under way. */
-static bool may_move(const struct group *group, const struct raft_status *status)
+/* Whether this node leads the slot and can change its configuration now. Raft requires that the leader has committed
+ * an entry of its own term (read_ready), and that no other change is under way. The member table must also have a
+ * place for the slot. */
+static bool may_change_config(const struct group *group, const struct raft_status *status)
 {
     bool is_established = status->role == RAFT_LEADER && status->read_ready && !status->transferring;
     bool is_changing = status->config_pending || status->config.voters_old_count > 0;
     return is_established && !is_changing && group->place.count > 0;
 }
 
-/* Asserts that the slot keeps a majority and a complete copy with the configuration `next`. */
+/* Asserts that the configuration `next` is safe. Each new voter must be in the place, recorded in the member table,
+ * and complete. If there is a new voter, a majority of all voters must be complete. */
 static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
 {
     const struct raft_config *config = &status->config;
-    uint32_t complete = 0;
+    uint32_t complete_count = 0;
     bool has_new_voter = false;
     for (uint8_t i = 0; i < next->voters_count; i++) {
         node_id id = next->voters[i];
-        complete += is_complete(group, status, id);
+        complete_count += is_complete(group, status, id);
         assert_in_tests(!wire_ids_have(next->learners, next->learners_count, id));
         if (id == status->self || wire_ids_have(config->voters, config->voters_count, id))
             continue;
         has_new_voter = true;
         assert(members_has(&group->place, id));
-        assert(is_recorded(group->node, id));
+        assert(has_recorded_incarnation(group->node, id));
         assert(is_complete(group, status, id));
     }
 
     if (has_new_voter)
-        assert(complete > next->voters_count / 2u);
+        assert(complete_count > next->voters_count / 2u);
 }
 
 /* Proposes the slot's next configuration, if there is one. *moves counts the slots that this node is moving. */
-static void move_group(struct group *group, const struct raft_status *status, uint32_t *moves)
+static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves)
 {
     struct config_step step;
     bool has_step = next_step(group, status, &step);
 
     /* The limit only keeps new moves from beginning. A move that has begun always continues. */
     if (step.is_move) {
-        if (step.begins && *moves >= MOVES_MAX)
+        if (step.begins_move && *moves >= MOVES_MAX)
             return;
         (*moves)++;
     }
@@ -261,9 +278,9 @@ static void move_group(struct group *group, const struct raft_status *status, ui
     }
 }
 
-/* Transfers leadership to the best eligible peer, because this node is draining or leaving. The node may win an
- * election again if no other member can. */
-static void hand_over(struct group *group, const struct raft_status *status)
+/* Transfers leadership to the peer with the longest log among those that can and may lead. Called because this node
+ * is draining or leaving. It may win an election again if no other member can. */
+static void transfer_leadership(struct group *group, const struct raft_status *status)
 {
     node_id best = 0;
     raft_index best_match = 0;
@@ -282,7 +299,8 @@ static void hand_over(struct group *group, const struct raft_status *status)
         (void)balance_hand_over(group, best);
 }
 
-/* If this node is the only voter, records in group->reliance whether a learner has a complete copy too. */
+/* If this leader is the only voter and the slot has learners, records in group->reliance whether one of them is
+ * complete, so that the slot has a second copy. */
 static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
@@ -290,10 +308,13 @@ static void update_reliance(struct group *group, const struct raft_status *statu
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
     if (group_is_only_voter(group) && !group_is_alone(group))
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
+
+    /* is_uncopyable says that the only copy is too damaged to be sent. That ends when there is another copy. */
     group->is_uncopyable &= has_only_copy;
 }
 
-/* Updates the slot's applied indexes of the last seconds, for peer_is_complete. */
+/* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for peer_is_complete. Called once a
+ * second. */
 static void note_applied(struct group *group)
 {
     struct slot_membership *slot = membership_of(group);
@@ -302,8 +323,9 @@ static void note_applied(struct group *group)
     slot->applied[0] = group->applied;
 }
 
-void reconfigure_second(struct node *node)
+void reconfigure_each_second(struct node *node)
 {
+    /* There is nothing to do until the member table has changed for the first time. */
     if (node->membership->table.revision == 0)
         return;
 
@@ -318,14 +340,16 @@ void reconfigure_second(struct node *node)
         struct raft_status status;
         raft_status(group->raft, &status);
         update_reliance(group, &status);
-        if (!may_move(group, &status))
+        if (!may_change_config(group, &status))
             continue;
 
+        /* A node that may not lead first tries to give the slot away. If that transfer starts, the next leader goes
+         * on. */
         if (!may_lead && status.peers_count > 0) {
-            hand_over(group, &status);
+            transfer_leadership(group, &status);
             raft_status(group->raft, &status);
         }
         if (!status.transferring)
-            move_group(group, &status, &moves);
+            propose_next_config(group, &status, &moves);
     }
 }

@@ -1,7 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides which nodes may take part in the cluster. This node *rejects* all requests if it was removed, or if its data
  * directory is not the one that the cluster knows. For the same reasons, it refuses the connections and the packets of
- * other nodes. */
+ * other nodes.
+ *
+ * Terms:
+ *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection).
+ *   - tombstone: the stored record of a lasting rejection.
+ *   - member table: lists the nodes of the cluster, one *row* each. The Raft group of slot 0 (node->groups[0])
+ *     stores it.
+ *   - incarnation: the random id of a data directory. The table records it once the member has connected; 0: not
+ *     yet.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - new directory: the cluster knows the node with another data directory, as after the loss of a disk.
+ *   - old directory: the data directory is an older copy of the right one. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,9 +23,10 @@
 
 /* ---- this node ------------------------------------------------------------------------------- */
 
-/* STORE_SLOT_TOMBSTONE records why this node must refuse all requests. This value means that the data directory is
- * an old copy. Any other value means that the node was removed. */
+/* STORE_SLOT_TOMBSTONE records why this node must refuse all requests. The first value means that the data
+ * directory is an old copy. Any other value is read as the second: the node was removed. */
 #define TOMBSTONE_OLD_DIRECTORY "outdated"
+#define TOMBSTONE_REMOVED "removed"
 
 /* Returns the error with which this node must refuse all requests, or OK. The lasting reasons come first. */
 static enum err find_rejection(const struct node *node)
@@ -24,8 +36,12 @@ static enum err find_rejection(const struct node *node)
         return ERR_REMOVED;
     if (membership->has_old_directory)
         return ERR_OLD_DIRECTORY;
-    if (membership->restored.is_replaced)
+
+    /* This node has stopped in favour of another cluster after a restore (restored.c). */
+    if (membership->restored.is_stopped)
         return ERR_REPLACED;
+
+    /* A peer knows this node with another data directory. */
     for (uint32_t i = 0; i < node->peers_count; i++)
         if (membership->notes[i].rejects_directory)
             return ERR_NEW_DIRECTORY;
@@ -40,6 +56,7 @@ void rejection_update(struct node *node)
     atomic_store(&node->rejection, rejection);
 }
 
+/* Makes this node refuse all requests because it was removed, and logs that. Stores no tombstone. */
 static void set_removed(struct node *node, const char *detail)
 {
     node->membership->is_removed = true;
@@ -50,6 +67,7 @@ static void set_removed(struct node *node, const char *detail)
               "detail=%s", LOG_QUOTED(detail));
 }
 
+/* Makes this node refuse all requests because its data directory is an old copy, and logs that. Stores no tombstone. */
 static void set_old_directory(struct node *node, const char *detail)
 {
     node->membership->has_old_directory = true;
@@ -64,9 +82,9 @@ static void set_old_directory(struct node *node, const char *detail)
 /* Stores why this node must refuse all requests, so that it still knows after a restart without asking a peer. */
 static void store_tombstone(struct node *node, const char *text)
 {
-    assert(text[0] != 0); /* an empty value would remove the row */
+    assert(text[0] != 0); /* an empty value would remove the tombstone */
     assert(node_rejection(node) != OK);
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
     disk_want_sync(node);
 }
 
@@ -74,12 +92,13 @@ void rejection_set_removed(struct node *node, const char *detail)
 {
     if (!node->membership->is_removed) {
         set_removed(node, detail);
-        store_tombstone(node, "removed");
+        store_tombstone(node, TOMBSTONE_REMOVED);
     }
 }
 
-/* Records that the peer refuses this node because it knows the node's name with another data directory. This happens
- * when a member has lost its data, so only a blank node believes it. */
+/* Records that the peer refuses this node because it knows the node's name with another data directory. This node
+ * then refuses all requests. Such a refusal is right when a member has lost its data, so only a blank node believes
+ * it. */
 static void note_new_directory(struct node *node, struct peer *peer)
 {
     struct peer_notes *notes = notes_of(node, peer);
@@ -87,6 +106,7 @@ static void note_new_directory(struct node *node, struct peer *peer)
     if (notes->rejects_directory || !members_is_blank(node))
         return;
 
+    /* Warn only at the first rejection. ERR_STARTING does not count: it only marks the wait after startup. */
     notes->rejects_directory = true;
     bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
     rejection_update(node);
@@ -108,7 +128,10 @@ void rejection_set_outdated(struct node *node, const char *detail)
 
 void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
 {
+    /* replace.c probes a peer after a failed handshake, because that peer may have lost its disk. */
     notes_of(node, peer)->was_refused = true;
+
+    /* If this node has refused the peer, note a lost disk. If the peer has refused this node, act on its reason. */
     if (!is_by_peer)
         notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
     else if (err == ERR_REMOVED)
@@ -122,6 +145,8 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
 {
     assert(members_is_live(members_find(&node->membership->table, peer->member.id)));
+
+    /* The handshake has succeeded, so the earlier refusals, by either side, no longer count. */
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = is_blank;
     notes->was_refused = notes->has_new_directory = false;
@@ -148,7 +173,8 @@ enum err rejection_boot(struct node *node)
     store_value_init(&value);
 
     struct bytes tombstone;
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
         set_old_directory(node, "known from an earlier start");
     else if (err == OK && tombstone.len > 0)
@@ -166,13 +192,14 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
 
-    /* A node with the identity of this cluster may have been added after this table. */
+    /* A node that has the identity of this cluster may have been added in a newer table than this node's. */
     if (row == NULL && has_identity)
         return OK;
     if (row == NULL)
         return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
 
-    /* A removed node may have deleted messages, and no purge has waited for it. */
+    /* A removed node may still have messages that were deleted since, and the cluster has erased them without
+     * waiting for that node. */
     if (row->state == MEMBERS_REMOVED) {
         return why_set(why, ERR_REMOVED,
                        "node %u was removed from the cluster permanently: move its data directory aside, and start it",
@@ -193,6 +220,7 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
     return OK;
 }
 
+/* Whether node `id` is a voter of slot 0. While the voters change, both the old and the new ones count. */
 static bool votes_in_slot_0(const struct node *node, node_id id)
 {
     struct raft_status status;
@@ -202,8 +230,8 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
 }
 
 /* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
- * that any node can send it the table. But until the table records its incarnation, two partitioned nodes could
- * accept different data directories under its id. */
+ * that any node can send it the table. But its packets are dropped, with two exceptions, until the table records its
+ * incarnation. Otherwise two partitioned nodes could accept different data directories under its id. */
 static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
@@ -231,6 +259,7 @@ bool members_accept(const struct group *group, const struct raft_packet *packet)
 
 bool members_may_tick(const struct group *group)
 {
+    /* During the wait after startup (ERR_STARTING) the node refuses requests, but its Raft timers run. */
     enum err err = node_rejection(group->node);
     return (err == OK || err == ERR_STARTING) && removal_may_tick(group);
 }

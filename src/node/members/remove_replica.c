@@ -16,7 +16,18 @@
  * before the log; if a crash leaves log entries behind, the removal is repeated.
  *
  * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
- * acknowledge or serve. If the slot returns, the replica receives a full install like a new node. */
+ * acknowledge or serve. If the slot returns, the replica receives a full install like a new node.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). The *core* (group->raft) is its Raft
+ *     algorithm.
+ *   - member table: says which nodes should hold each slot (its *place*). A *learner* holds all slots, without a
+ *     vote.
+ *   - settled: a slot whose Raft configuration matches the member table.
+ *   - install: the leader replaces the data of a replica by a copy of its own. The *install marker* is a stored
+ *     value that says that the slot's data on this node is incomplete.
+ *   - call: an asynchronous request (struct node_call). waiter_open registers it, forward_call sends it to another
+ *     node, and waiter_finish ends it, which runs its on_done. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -63,11 +74,12 @@ static bool is_removable(const struct group *group)
     return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
 }
 
+/* Sets how far the removal of the replica has come: not begun, confirmed once, or due. */
 static void set_removal(struct group *group, enum removal removal)
 {
     struct slot_membership *slot = membership_of(group);
     if (removal == REMOVAL_DUE)
-        assert(slot->removal != REMOVAL_NONE); /* the leader confirms twice */
+        assert(slot->removal != REMOVAL_NONE); /* a first confirmation must come before */
     if (slot->removal != removal) {
         slot->removal = removal;
         group_touch(group);
@@ -76,13 +88,15 @@ static void set_removal(struct group *group, enum removal removal)
 
 /* ---- asking the leader ----------------------------------------------------------------------- */
 
+/* A call that asks the slot's leader whether this replica may be removed. */
 struct question {
     struct node_call call;
     struct group *group;
 };
 
-/* Whether the leader's answer confirms that the replica may be removed. An answer based on another revision of the
- * member table, older or newer, is no confirmation. Sets *ret_commit to the leader's last committed entry. */
+/* Whether the leader's answer, which replica_has_left has written, confirms that the replica may be removed.
+ * An answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_commit to
+ * the leader's last committed entry. */
 static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_commit)
 {
     if (call->err != OK || call->answer == NULL)
@@ -106,14 +120,16 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     if (ret_commit->index < status.commit)
         return false;
 
-    /* Compare the logs as in a Raft election: the term first, then the index. */
+    /* The leader's committed entry must be at least as recent as the end of this replica's log. Compare them as in a
+     * Raft election: the term first, then the index. */
     if (ret_commit->term != status.last.term)
         return ret_commit->term > status.last.term;
     return ret_commit->index >= status.last.index;
 }
 
-/* Advances the removal by the leader's answer. A denial cancels the removal. */
-static void take_answer(struct group *group, const struct node_call *call)
+/* Acts on the leader's answer. A confirmation begins the removal, or makes it due if it comes at least
+ * leave_delay_ms after the first one. A denial cancels the removal. */
+static void handle_answer(struct group *group, const struct node_call *call)
 {
     struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
@@ -137,7 +153,8 @@ static void take_answer(struct group *group, const struct node_call *call)
     }
 }
 
-static void answered(struct node_call *call, void *arg)
+/* Called when the question of ask_leader was answered, or has failed. Frees the question. */
+static void on_question_done(struct node_call *call, void *arg)
 {
     struct question *question = arg;
     struct group *group = question->group;
@@ -145,13 +162,13 @@ static void answered(struct node_call *call, void *arg)
     assert(group->node->membership->questions > 0);
     membership_of(group)->is_asking = false;
     group->node->membership->questions--;
-    take_answer(group, call);
+    handle_answer(group, call);
     blob_unref(call->answer);
     free(question);
 }
 
 /* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_has_left answers there. */
-static void ask(struct group *group)
+static void ask_leader(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
     struct node *node = group->node;
@@ -167,7 +184,7 @@ static void ask(struct group *group)
     call->gone.node = node->options.id;
     call->deadline_ms = node->now_ms + ASK_TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
-    call->on_done = answered;
+    call->on_done = on_question_done;
     call->arg = question;
 
     membership_of(group)->is_asking = true;
@@ -178,7 +195,7 @@ static void ask(struct group *group)
         waiter_finish(node, call, ERR_CLOSED, NULL);
 }
 
-static bool has_node(const struct raft_config *config, node_id id)
+static bool config_has_node(const struct raft_config *config, node_id id)
 {
     return wire_ids_have(config->voters, config->voters_count, id) ||
            wire_ids_have(config->voters_old, config->voters_old_count, id) ||
@@ -186,6 +203,7 @@ static bool has_node(const struct raft_config *config, node_id id)
            wire_ids_have(config->learners_next, config->learners_next_count, id);
 }
 
+/* Answers, on the slot's leader, whether the node call->gone.node may remove its replica. */
 void replica_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -194,15 +212,18 @@ void replica_has_left(struct group *group, struct node_call *call)
 
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* Confirm only if the slot is settled without that node. With read_ready, this leader has committed an entry of
+     * its own term, so its commit index is up to date. */
     uint64_t revision = node->membership->table.revision;
     bool is_settled = revision != 0 && status.read_ready && table_is_settled(group);
-    bool is_included = members_has(&group->place, call->gone.node) || has_node(&status.config, call->gone.node);
+    bool is_included = members_has(&group->place, call->gone.node) || config_has_node(&status.config, call->gone.node);
     if (!is_settled || is_included) {
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
         return;
     }
 
-    /* is_confirmed reads this answer. */
+    /* is_confirmed reads this answer on the node that has asked. */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, revision);
     buf_put_le64(&buf, status.config_pos.index);
@@ -230,16 +251,22 @@ static bool is_idle(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    /* In these states, entries that were not applied yet have been dropped. */
+
+    /* A replica that is halted or receives an install has dropped the entries that waited to be applied. */
     bool is_stopped = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
+
+    /* All writes of the core are durable, and no update, packet or compaction of the log waits. */
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
                        !group_log_is_compacting(group);
     bool is_applying = !is_stopped && group->applying != group->applied;
+
+    /* sender_pin returns UINT64_MAX if no install that this node sends needs the log. */
     bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
     return is_log_idle && !is_applying && !has_install;
 }
 
-/* Called when the removal is written. Creates the slot's Raft core again from the store. */
+/* Called when the removal of the replica is written, or has failed with `err` and `text`. Creates the slot's Raft
+ * core again from the store. An error stops the node. */
 static void on_removed(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
@@ -259,12 +286,13 @@ static void on_removed(struct group *group, enum err err, const char *text)
     group_touch(group);
 }
 
+/* Adds the removal of the slot's data and log to the next write of the disk thread. on_removed follows that write. */
 static void remove_replica(struct group *group)
 {
     assert(membership_of(group)->removal == REMOVAL_DUE);
     assert(group->role != RAFT_LEADER);
     assert(is_placed_elsewhere(group));
-    assert(!atomic_load(&group->holds)); /* it serves no reads */
+    assert(!atomic_load(&group->holds)); /* the replica serves no reads */
 
     struct node *node = group->node;
     struct raft_status status;
@@ -279,22 +307,23 @@ static void remove_replica(struct group *group)
     group_log_remove_applied(group, batch);
 
     /* The empty log begins at the leader's commit position, so that the node grants no vote that it would have
-     * refused. */
+     * refused. Store Raft's hard state (term, vote and commit index) to match. */
     struct raft_pos commit = membership_of(group)->commit;
     assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
     struct raftlog_state hard = {status.term, status.vote, status.commit};
     if (commit.index > 0) {
         store_reset_log(batch, group->slot, commit.index, commit.term);
-        if (commit.term > status.term) /* it has not voted in that term */
+        if (commit.term > status.term) /* this node has not voted in that term */
             hard = (struct raftlog_state){.term = commit.term};
         hard.commit = commit.index;
     }
     store_put_hard_state(batch, group->slot, &hard);
 
-    /* These marks describe the rows and the log that are removed. */
+    /* Remove the marks that say that the slot's data or log is damaged, because both are removed now. */
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
+    /* Schedule the purge of the data from RocksDB's files, remove the data, and discard the results of its checks. */
     purge_dropped(group);
     receiver_remove(group, &marker, on_removed);
     checks_forget(group);
@@ -321,7 +350,7 @@ static bool is_stale(const struct group *group)
     return status.stale_ticks > STALE_MS / group->node->options.tick_ms;
 }
 
-void removal_second(struct node *node)
+void removal_each_second(struct node *node)
 {
     bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
     if (node_rejection(node) != OK)
@@ -330,6 +359,8 @@ void removal_second(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
+
+        /* For the metrics, record since when a replica that awaits its removal has missed updates. */
         bool misses_deletes = is_removable(group) && is_stale(group);
         owed_set(&slot->stale, node->now_ms, misses_deletes ? "moving" : NULL);
         if (!is_removable(group)) {
@@ -344,9 +375,9 @@ void removal_second(struct node *node)
         }
 
         /* Ask the leader, until it has confirmed the removal twice. */
-        bool is_due = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
+        bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
         bool may_ask = !slot->is_asking && node->membership->questions < ASKING_MAX;
-        if (slot->removal != REMOVAL_DUE && is_due && may_ask)
-            ask(group);
+        if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)
+            ask_leader(group);
     }
 }

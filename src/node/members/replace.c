@@ -6,7 +6,18 @@
  * whose log and votes it has lost.
  *
  * If the node comes back with its old data before the old member is removed, and the new member is down, the
- * replacement is reversed. That is always safe, because the old member has lost no data. */
+ * replacement is reversed. That is always safe, because the old member has lost no data.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group. Slot 0 stores the *member table*, which has a *row* for
+ *     each member.
+ *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - incarnation: the random id of a data directory; 0: not recorded yet.
+ *   - probe: a connection made only to ask which node listens at an address. The *suspect* is the member that is
+ *     probed.
+ *   - successor: the new member with the same name. The old member is *leaving* until its slots have moved.
+ *   - operation: a change of the members. The table keeps the last one and a few earlier ones. An operation ends
+ *     when all slots are *settled*: their Raft configurations match the table. */
 #include <stdio.h>
 #include <string.h>
 
@@ -33,12 +44,13 @@ static const char *replaced_name(const struct members *table, const struct membe
     return strcmp(old->name, new->name) == 0 ? old->name : NULL;
 }
 
-/* If a replacement under one name is running, returns that name. Otherwise returns NULL. */
-static const char *running_name(const struct members *table)
+/* If the running operation replaces a member by one with the same name, returns that name. Otherwise returns NULL. */
+static const char *name_being_replaced(const struct members *table)
 {
     return table->operation.state == MEMBERS_OPERATION_RUNNING ? replaced_name(table, &table->operation) : NULL;
 }
 
+/* Whether the operation replaces the node with this name, and has started within the last hour. */
 static bool is_recent_replacement(const struct node *node, const struct members_operation *operation, const char *name)
 {
     const char *replaced = replaced_name(&node->membership->table, operation);
@@ -48,7 +60,7 @@ static bool is_recent_replacement(const struct node *node, const struct members_
 }
 
 /* Counts the replacements of this name that have started within the last hour. */
-static uint32_t count_recent(const struct node *node, const char *name)
+static uint32_t count_recent_replacements(const struct node *node, const char *name)
 {
     const struct members *table = &node->membership->table;
     uint32_t ret = 0;
@@ -58,15 +70,16 @@ static uint32_t count_recent(const struct node *node, const char *name)
     return ret;
 }
 
-/* Whether slots may still have been moving when the last operation began. The state of the operation before it is
- * not enough to tell: a cancelled one stays cancelled after its slots have moved back. */
-static bool has_interrupted(const struct node *node)
+/* Whether the last operation may have interrupted an earlier one, whose slots were still moving. The state of the
+ * earlier operation is not enough to tell: a cancelled one stays cancelled after its slots have moved back. */
+static bool has_interrupted_earlier(const struct node *node)
 {
     const struct members *table = &node->membership->table;
     if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
         return false;
 
-    /* The table before the last operation had the revision operation.revision - 1. */
+    /* `settled` is the last revision of the table at which a slot was seen settled. Look for a slot that was not
+     * settled at operation.revision - 1, the table just before the last operation. */
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         if (node->membership->slots[slot].settled + 1 < table->operation.revision)
             return true;
@@ -74,15 +87,15 @@ static bool has_interrupted(const struct node *node)
 }
 
 /* Returns the name of the node whose replacement must finish before `name` is replaced, or NULL. Normally nodes are
- * replaced one at a time. But the running replacement may have interrupted an earlier operation, and then both end
- * only when all slots are settled. The earlier one may be moving slots to `name`, and so cannot end until `name` is
- * replaced: waiting would deadlock. */
-static const char *find_other(const struct node *node, const char *name)
+ * replaced one at a time. The exception is a running replacement that has interrupted an earlier operation. Both
+ * then end only when all slots are settled, and the earlier operation may be moving slots to `name`. Such slots
+ * cannot settle until `name` is replaced, so waiting would deadlock. */
+static const char *find_blocking_replacement(const struct node *node, const char *name)
 {
-    const char *other = running_name(&node->membership->table);
+    const char *other = name_being_replaced(&node->membership->table);
     if (other == NULL || strcmp(other, name) == 0)
         return NULL;
-    return has_interrupted(node) ? NULL : other;
+    return has_interrupted_earlier(node) ? NULL : other;
 }
 
 /* Checks that every slot has a leader that is up. Only a leader shows that the slot's current configuration has a
@@ -90,6 +103,8 @@ static const char *find_other(const struct node *node, const char *name)
 static enum err check_leaders(const struct node *node, struct why *why)
 {
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        /* Only the leader of slot 0 collects the reports of all leaders. Other nodes fall back on what it has
+         * announced. */
         node_id leader = announce_find_leader(node, slot);
         if (leader == 0 && node->groups[0].role != RAFT_LEADER)
             leader = node->groups[slot].reported_leader;
@@ -103,20 +118,20 @@ static enum err check_leaders(const struct node *node, struct why *why)
     return OK;
 }
 
-/* Builds the table in which a new member `id` replaces the member `row`, or returns an error that says why the
- * replacement must wait. The caller frees *next. */
-static enum err plan(const struct node *node, const struct members_row *row, node_id id, struct members *next,
-                     struct why *why)
+/* Builds in *next the table in which a new member `id` replaces the member `row`, or returns an error that says why
+ * the replacement must wait. With id 0, an unused id is chosen. The caller frees *next. */
+static enum err plan_replacement(const struct node *node, const struct members_row *row, node_id id,
+                                 struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
-    const char *other = find_other(node, row->name);
+    const char *other = find_blocking_replacement(node, row->name);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "it is being removed: add it again afterwards");
     if (!node->options.auto_replace) {
         return why_set(why, ERR_CONFLICT, "'cluster.auto_replace' is off: run 'lethectl node replace %u %s@%.60s'",
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
-    if (count_recent(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
+    if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
 
     enum err err = check_leaders(node, why);
@@ -142,7 +157,8 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
         return;
     }
 
-    if (plan(node, row, 0, &next, &obstacle) == OK)
+    /* Plan the replacement only to learn whether something prevents it. */
+    if (plan_replacement(node, row, /* id: any */ 0, &next, &obstacle) == OK)
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
     else
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data; %s", row->name, obstacle.text);
@@ -156,13 +172,15 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
         return false;
     membership->suspect_probe = 0;
 
+    /* Only the leader of slot 0 can replace the member, and only if it is still a member. */
     table_refresh(node);
     const struct members_row *row = members_find(&membership->table, membership->suspect);
     if (change_must_wait(node) || !members_is_live(row))
         return true;
 
     /* The probe must have found a blank node with the member's name, and another data directory. */
-    if (found->incarnation == row->incarnation || probe_check(node, row->name, row->address, found, NULL) != OK)
+    if (found->incarnation == row->incarnation ||
+        probe_check(node, row->name, row->address, found, /* why */ NULL) != OK)
         return true;
 
     /* Without an incarnation in the table, the member may simply be starting for the first time. Leave it alone,
@@ -170,10 +188,11 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
 
+    /* Replace the member. */
     struct members next = {0};
     struct why why = {0};
     node_id id = change_choose_id(&membership->table, found->node);
-    if (plan(node, row, id, &next, &why) != OK) {
+    if (plan_replacement(node, row, id, &next, &why) != OK) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "a node has lost its data, and cannot be replaced yet",
                   "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
     } else {
@@ -204,12 +223,14 @@ static bool is_back(const struct node *node, const struct members_row *row)
         return false;
     if (!node_peer_is_up(node, row->id))
         return false;
+
+    /* For another node, also require that data has really arrived from it: heard_ms is 0 if none ever has. */
     return row->id == node->options.id || node->world.heard_ms(node->world.arg, row->id) != 0;
 }
 
 /* Reverses the replacement of a member that is back with its old data. Reverses at most one, because only one table
  * can be proposed at a time. */
-static void keep_if_back(struct node *node)
+static void reverse_if_back(struct node *node)
 {
     const struct members *table = &node->membership->table;
     for (uint32_t i = 0; i < table->rows_count && node->options.auto_replace; i++) {
@@ -236,16 +257,17 @@ static bool is_name_up(const struct node *node, const char *name)
     return false;
 }
 
-void replace_second(struct node *node)
+void replace_each_second(struct node *node)
 {
     struct membership *membership = node->membership;
     if (change_must_wait(node))
         return;
 
     table_refresh(node);
-    keep_if_back(node);
+    reverse_if_back(node);
 
-    /* Probe the peers round robin, so that a peer whose replacement must wait does not block the others. */
+    /* Probe one member whose handshake has failed, because it may have lost its disk. The peers take turns, so that
+     * a peer whose replacement must wait does not block the others. */
     for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
         const struct peer *peer = &node->peers[membership->suspect_turn % node->peers_count];
         membership->suspect_turn++;
@@ -272,6 +294,7 @@ void replace_raise_alarm(struct node *node)
     if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
 
+    /* Look for the member that this node replaces. */
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         if (row->state == MEMBERS_LEAVING && strcmp(row->name, self->name) == 0) {

@@ -26,7 +26,15 @@
  * Anyone can connect to a node, so a relative that only calls stops nothing but an unused node. For the same reason a
  * restore on a spare machine is harmless: no member has its address.
  *
- * A node that continues to serve names the nodes of the other cluster in the alarm old_nodes. */
+ * A node that continues to serve names the nodes of the other cluster in the alarm old_nodes.
+ *
+ * Terms:
+ *   - stop: a node refuses all requests, but its process keeps running. To *exit* is to end the process (node_fail).
+ *   - standing: what a node says about itself in a handshake: its stage (unused, stopped, alone or established), and
+ *     whether it is living.
+ *   - call: to connect to this node. A caller can claim to be anyone.
+ *   - mark: a value in slot 0 of the store that keeps one of these states across restarts. Writing BYTES_NONE
+ *     removes it. disk_batch and disk_want_sync make the disk thread write it soon. */
 #include <stdio.h>
 #include <string.h>
 
@@ -59,20 +67,22 @@ static bool is_restored_alone(const struct node *node)
     return node->membership->growth.is_restored && table_count_live(&node->membership->table) == 1;
 }
 
+/* Whether this node has once exited for a relative, and no operator has chosen it since. */
 static bool is_turned_away(const struct node *node)
 {
     return node->membership->restored.was_turned_away && is_restored_alone(node);
 }
 
+/* Returns the stage that this node reports in its handshakes. */
 static enum cluster_stage find_stage(const struct node *node)
 {
     const struct membership *membership = node->membership;
     if (members_is_blank(node) || membership->restored.is_unused)
         return CLUSTER_UNUSED;
-    if (membership->restored.is_replaced)
+    if (membership->restored.is_stopped)
         return CLUSTER_STOPPED;
     if (is_turned_away(node))
-        return CLUSTER_STOPPED; /* it stops no one, but may have writes to save */
+        return CLUSTER_STOPPED; /* like a stopped node, it stops no one but may have writes to save */
     return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
 }
 
@@ -82,7 +92,7 @@ static bool is_living(const struct node *node)
     const struct restored *restored = &node->membership->restored;
     bool has_served_long = restored->served_until_ms - restored->served_since_ms >= LIVING_MS;
     bool has_served_lately = node->now_ms - restored->served_until_ms < LIVING_MS;
-    return !restored->is_replaced && has_served_long && has_served_lately;
+    return !restored->is_stopped && has_served_long && has_served_lately;
 }
 
 struct cluster_standing node_standing(const struct node *node)
@@ -108,7 +118,7 @@ static bool serves_with_majority(const struct node *node)
 }
 
 /* Extends the current period of service, for is_living. After a gap of LIVING_MS, a new period begins. */
-static void watch_service(struct node *node)
+static void note_service(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
     if (!serves_with_majority(node))
@@ -127,7 +137,7 @@ static void end_unused(struct node *node)
 
     restored->is_unused = false;
     struct bytes mark = restored->was_turned_away ? bytes_of_string(MARK_TURNED_AWAY) : BYTES_NONE;
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, mark);
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, mark);
     disk_want_sync(node);
 }
 
@@ -138,15 +148,17 @@ static void end_turned_away(struct node *node)
     if (!restored->was_turned_away)
         return;
 
-    assert(!restored->is_unused); /* it has stopped or was joined, and an unused node does neither */
+    assert(!restored->is_unused); /* an unused node never stops, and a node that was joined is not unused */
     restored->was_turned_away = false;
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_UNUSED, BYTES_NONE);
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, BYTES_NONE);
     disk_want_sync(node);
 }
 
+/* Records that a client has asked this node to write, so that a restored node is no longer unused. */
 void members_note_write(struct node *node)
 {
-    end_unused(node); /* durable with the log entry of the command, and so before the reply */
+    /* The mark changes on disk together with the log entry of the write, and so before the client gets a reply. */
+    end_unused(node);
 }
 
 bool node_is_asking(const struct node *node)
@@ -156,20 +168,21 @@ bool node_is_asking(const struct node *node)
 
 /* ---- giving way ------------------------------------------------------------------------------ */
 
-/* Stores that this unused node was turned away. Writes on the loop, and not with the next job of the disk thread. So
- * the node takes no request and adds no node between the meeting and its exit. */
+/* Stores that this unused node was turned away. Writes and syncs at once, blocking the event loop, and not with the
+ * next job of the disk thread. So the node takes no request and adds no node between meeting the relative and its
+ * exit. */
 static enum err store_turned_away(struct node *node, struct why *why)
 {
     struct store_batch *batch = store_batch_new(node->store);
-    store_put_slot_value(batch, 0, STORE_SLOT_UNUSED, bytes_of_string(MARK_UNUSED_TURNED_AWAY));
-    enum err err = store_write(node->store, batch, true, why);
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_UNUSED, bytes_of_string(MARK_UNUSED_TURNED_AWAY));
+    enum err err = store_write(node->store, batch, /* sync */ true, why);
     store_batch_free(batch);
     return err;
 }
 
-/* Ends this unused node, because it has met the relative `name`. is_unused_too says that the relative is unused as
- * well, which changes the advice in the log. */
-static void exit_for(struct node *node, const char *name, bool is_unused_too)
+/* Makes this unused node exit, because it has met `name`, a node of a relative. is_unused_too says that the other
+ * node is unused as well, which changes the advice in the log. */
+static void exit_for_relative(struct node *node, const char *name, bool is_unused_too)
 {
     const char *advice =
         is_unused_too
@@ -195,13 +208,13 @@ static void exit_for(struct node *node, const char *name, bool is_unused_too)
 }
 
 /* Makes this node refuse all requests in favour of the relative at `address`, and raises the alarm cluster_replaced.
- * Stores nothing. */
+ * Writes no mark. */
 static void stop_serving(struct node *node, const char *address)
 {
     char text[NODE_ALARM_DETAIL_BYTES];
-    node->membership->restored.is_replaced = true;
+    node->membership->restored.is_stopped = true;
     rejection_update(node);
-    alarm_end(node, NODE_ALARM_OLD_NODES); /* the advice of these two is for a node that serves */
+    alarm_end(node, NODE_ALARM_OLD_NODES); /* these two alarms give advice for a node that serves */
     alarm_end(node, NODE_ALARM_MISSING_NODES);
 
     (void)snprintf(text, sizeof(text),
@@ -222,29 +235,32 @@ static bool must_stop_for(const struct node *node, const struct cluster_identity
     /* A relative that is unused or has stopped stops no one. */
     if (theirs.stage != CLUSTER_ALONE && theirs.stage != CLUSTER_ESTABLISHED)
         return false;
+
+    /* A node that was turned away gives way to all other relatives. */
     if (is_turned_away(node))
         return true;
 
-    /* An earlier cluster stops only a restored node that is still alone, and only while it is living. */
+    /* The relative is the earlier cluster. It stops only a restored node that is still alone, and only while the
+     * relative is living. */
     if (!cluster_identity_is_later(identity, node_identity(node)))
         return is_restored_alone(node) && theirs.is_living;
 
-    /* A later cluster stops every node that is not living. To stop a living one, it must be established and living
-     * itself. */
+    /* The relative is the later cluster. It stops every node that is not living. To stop a living node, it must be
+     * established and living itself. */
     bool may_stop_living = theirs.stage == CLUSTER_ESTABLISHED && theirs.is_living;
     return may_stop_living || !is_living(node);
 }
 
-/* Lets a stopped node serve again when an operator has cleared its alarm. */
-static void follow_operator(struct node *node)
+/* Lets a stopped node serve again once an operator has cleared the alarm cluster_replaced. */
+static void resume_if_alarm_cleared(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
-    if (!restored->is_replaced || alarm_is_raised(node, NODE_ALARM_CLUSTER_REPLACED))
+    if (!restored->is_stopped || alarm_is_raised(node, NODE_ALARM_CLUSTER_REPLACED))
         return;
 
-    restored->is_replaced = false;
+    restored->is_stopped = false;
     end_turned_away(node);
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
 
@@ -254,8 +270,9 @@ static void follow_operator(struct node *node)
 
 /* ---- meeting a relative ---------------------------------------------------------------------- */
 
-/* Records that the relative `name` was met now. Uses its old entry, or else the one that was met longest ago. */
-static void remember(struct node *node, const char *name)
+/* Records for the alarm old_nodes that `name`, a node of a relative, was met now. Reuses that node's entry, or else
+ * the entry of the node that was met longest ago. */
+static void remember_relative(struct node *node, const char *name)
 {
     struct met_node *nodes = node->membership->restored.relatives;
     struct met_node *entry = &nodes[0];
@@ -276,24 +293,24 @@ void restored_found_relative(struct node *node, const struct node_member *member
 {
     struct restored *restored = &node->membership->restored;
     if (restored->is_unused) {
-        exit_for(node, member->name, standing.stage == CLUSTER_UNUSED);
+        exit_for_relative(node, member->name, /* is_unused_too */ standing.stage == CLUSTER_UNUSED);
         return;
     }
 
     if (standing.stage != CLUSTER_UNUSED) /* an unused node is about to exit, and has nothing to save */
-        remember(node, member->name);
+        remember_relative(node, member->name);
     if (!must_stop_for(node, identity, standing))
         return;
 
-    /* While meets_rival is set, an operator cannot clear the alarm. */
+    /* While meets_rival is set, an operator cannot clear the alarm cluster_replaced. restored_tick resets it. */
     restored->rival_ms = node->now_ms;
     atomic_store(&node->meets_rival, true);
-    if (restored->is_replaced)
+    if (restored->is_stopped)
         return;
 
     /* The stop must outlast a restart (restored_boot). */
     stop_serving(node, member->address);
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
     disk_want_sync(node);
 }
 
@@ -309,17 +326,17 @@ void node_met_relative(struct node *node, node_id id, const struct cluster_ident
 void restored_called_by_relative(struct node *node, const char *name)
 {
     if (node->membership->restored.is_unused)
-        exit_for(node, name, false);
+        exit_for_relative(node, name, /* is_unused_too */ false);
     else
-        remember(node, name);
+        remember_relative(node, name);
 }
 
-/* Holds the alarm old_nodes while relatives were met within GONE_MS. */
+/* Keeps the alarm old_nodes raised while nodes of a relative were met within GONE_MS, and ends it otherwise. */
 static void report_relatives(struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
     struct buf names = BUF_INIT;
-    for (size_t i = 0; i < RELATIVES_MAX && !restored->is_replaced; i++) { /* a stopped node has its own alarm */
+    for (size_t i = 0; i < RELATIVES_MAX && !restored->is_stopped; i++) { /* a stopped node has its own alarm */
         const struct met_node *met = &restored->relatives[i];
         if (met->name[0] != 0 && node->now_ms - met->met_ms < GONE_MS)
             buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", met->name);
@@ -350,14 +367,17 @@ enum err restored_boot(struct node *node, struct why *why)
     store_value_init(&value);
 
     /* MARK_UNUSED_TURNED_AWAY sets both flags, and each of the other two marks sets one. */
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_UNUSED, &value, &stored);
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_UNUSED, &value, &stored);
     if (err == OK) {
         node->membership->restored.is_unused = !bytes_is_equal(stored, bytes_of_string(MARK_TURNED_AWAY));
         node->membership->restored.was_turned_away = !bytes_is_equal(stored, bytes_of_string(MARK_UNUSED));
     }
 
+    /* If this node had stopped for a relative, it stops again. That mark has the relative's address. */
     if (err == OK || err == ERR_NOT_FOUND)
-        err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_SUCCESSOR, &value, &stored);
+        err =
+            store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_SUCCESSOR, &value, &stored);
     if (err == OK) {
         char address[NODE_ADDRESS_MAX_BYTES];
         (void)snprintf(address, sizeof(address), "%.*s", (int)MIN(stored.len, sizeof(address) - 1),
@@ -380,6 +400,8 @@ void restored_start(struct node *node)
 void restored_tick(struct node *node)
 {
     struct membership *membership = node->membership;
+
+    /* The wait after startup, in which an unused node asks the listed nodes whether the old cluster runs, is over. */
     if (membership->growth.may_serve)
         atomic_store(&node->is_asking, false);
 
@@ -389,10 +411,11 @@ void restored_tick(struct node *node)
         end_turned_away(node);
     }
 
-    watch_service(node);
+    note_service(node);
 
+    /* The relative for which this node has stopped no longer answers, so an operator may clear the alarm. */
     if (node->now_ms - membership->restored.rival_ms >= GONE_MS)
         atomic_store(&node->meets_rival, false);
-    follow_operator(node);
+    resume_if_alarm_cleared(node);
     report_relatives(node);
 }

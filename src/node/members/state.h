@@ -8,8 +8,7 @@
  *   - row: one member's item in the member table (struct members_row), not a row of RocksDB
  *   - operation: one change of the members, such as adding a node. It lasts until its slots have moved
  *   - announcement: a call that sends the member table and the slots' leaders to a node
- *   - relative: a cluster that a restore has made from this one, or the reverse (restored.c). But growth.relative is
- *     a node of the same cluster
+ *   - relative: a cluster that a restore has made from this one, or the reverse (restored.c)
  *   - probe: a connection to an address, made only to ask which node listens there
  *
  * Thread: loop. */
@@ -74,24 +73,24 @@ struct offer {
 
 /* State of grow.c, with which a cluster of one node probes the other nodes of 'cluster.members'. */
 struct growth {
-    uint64_t number;                      /* number of the pending probe; 0: none */
-    uint32_t at;                          /* index of the probed node in options.members */
-    bool is_ready;                        /* every node probed so far in this pass over the list can be added */
-    bool has_asked;                       /* every listed node has been probed at least once since startup */
+    uint64_t probe_number;                /* number of the pending probe; 0: none */
+    uint32_t probed_at;                   /* index of the probed node in options.members */
+    bool are_all_addable;                 /* every node probed so far in this pass over the list can be added */
+    bool has_probed_all;                  /* every listed node has been probed at least once since startup */
     bool is_addable[NODE_MEMBERS_MAX];    /* by index in options.members: the result of the last probe */
     char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
-    bool is_restored;         /* a restore has made this data directory, and not all listed nodes are added yet */
-    bool is_adding;           /* a call that adds a node is open */
-    bool may_serve;           /* the wait after startup is over */
-    char stranger[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
-    uint64_t disputed_ms;     /* when a node with another cluster's data was last found, or has last called */
+    bool is_restored;              /* a restore has made this data directory, and not all listed nodes are added yet */
+    bool is_adding;                /* a call that adds a node is open */
+    bool may_serve;                /* the wait after startup is over */
+    char disputed_name[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
+    uint64_t disputed_ms;          /* when a node with another cluster's data was last found, or has last called */
     /* A node with data of this cluster that the member table lacks. */
-    struct relative {
+    struct unknown_member {
         node_id id;     /* 0: none */
         bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
         uint64_t met_ms;
-    } relative;
-    bool is_outdated; /* this data directory is old: `relative` is not in slot 0's log either */
+    } unknown_member;
+    bool is_outdated; /* this data directory is old: unknown_member is not in slot 0's log either */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
     char caller[NAME_SIZE];
     struct cluster_identity caller_identity;
@@ -104,7 +103,7 @@ enum { RELATIVES_MAX = 8 };
 struct restored {
     bool is_unused;       /* since the restore, no client has written and no node has joined */
     bool was_turned_away; /* it has exited for a relative, and no operator has chosen it since */
-    bool is_replaced;     /* this node has stopped for a relative of its cluster, and serves nothing */
+    bool is_stopped;      /* this node has stopped for a relative of its cluster, and serves nothing */
     uint64_t rival_ms;    /* when a relative for which this node must stop last answered */
     /* The first and the last tick of the latest period in which this node served with a majority. */
     uint64_t served_since_ms, served_until_ms;
@@ -169,6 +168,7 @@ static inline struct peer_notes *notes_of(const struct node *node, const struct 
 /* Loads the newest table among slot 0's state, this node's stored copy, and the cluster's first table.
  * Errors: ERR_CORRUPT, ERR_WRONG_IDENTITY, ERR_WRONG_FORMAT, and those of reading the store */
 enum err table_boot(struct node *node, struct why *why);
+/* Called at each tick. Adopts the table in slot 0's state if it is newer, without blocking on the disk if possible. */
 void table_tick(struct node *node);
 /* Builds the table that the options describe. The caller frees it. */
 void table_from_options(const struct node *node, struct members *ret);
@@ -189,6 +189,7 @@ bool table_knows_name(const struct members *table, const char *name);
 bool options_have_name(const struct node *node, const char *name);
 /* Returns the member that replaces the leaving member `row` under the same name, or NULL. row may be NULL. */
 const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
+/* Counts the members that are not removed. */
 uint32_t table_count_live(const struct members *table);
 /* Whether the member may lead slots: it is active and no learner. Also true for a node that the table lacks. */
 bool table_may_lead(const struct node *node, node_id id);
@@ -212,18 +213,21 @@ void rejection_set_outdated(struct node *node, const char *detail);
 void members_notice(struct node *node, const char *text);
 
 /* ---- announce.c ------------------------------------------------------------------------------ */
-void announce_second(struct node *node);
+/* Invites blank peers, and sends the announcements. Called once a second. */
+void announce_each_second(struct node *node);
 void announce_free(struct membership *membership);
 /* Called when peer has connected. Schedules sending the member table to it. */
 void announce_peer_up(struct node *node, const struct peer *peer);
 /* Returns the slot's leader according to recent reports, or else according to the local replica; 0 if unknown. */
 node_id announce_find_leader(const struct node *node, slot_id slot);
-/* Count the settled slots: all of them, or only those that the last operation moves. Valid on slot 0's leader. */
+/* Count the settled slots: the first function all of them, the second only those that the last operation moves.
+ * Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
 uint32_t announce_count_settled_moves(const struct node *node);
 
 /* ---- change.c -------------------------------------------------------------------------------- */
-void change_second(struct node *node);
+/* On the leader of slot 0, proposes a new table if something has happened that it must record. Called once a second. */
+void change_each_second(struct node *node);
 /* Updates the row with the member's incarnation, feature level, HTTP address and zone, as far as this node knows
  * them. Returns whether the row changed. */
 bool change_update_row(const struct node *node, struct members_row *row);
@@ -241,7 +245,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
-/* Adds the chosen nodes of 'cluster.members' in one step. is_chosen has an element for each of options.members. */
+/* Proposes one table that adds the chosen nodes of 'cluster.members'. is_chosen has an element for each of
+ * options.members. */
 enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why);
 
 /* ---- probe.c --------------------------------------------------------------------------------- */
@@ -254,20 +259,25 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                      struct why *why);
 
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
-/* Reads the stored identity and first table. Errors: ERR_NOT_FOUND  the data directory is blank */
+/* Reads the stored cluster identity and first member table. Returns ERR_NOT_FOUND if the data directory is blank. */
 enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why);
 /* Loads the cluster identity. A node that is alone in 'cluster.members' creates the identity at its first start. */
 enum err bootstrap_boot(struct node *node, struct why *why);
+/* Called at each tick. A blank node accepts an offer, creates the cluster, or reports what it waits for. */
 void bootstrap_tick(struct node *node);
 /* Saves a cluster's invitation to this blank node, which joins at the next tick. `cluster` is the sender's encoded
  * identity (wire/identity.h). May take the content of table.
  * Errors: ERR_BAD_FORMAT; ERR_NEW_DIRECTORY if the table has no member with this node's name and data directory. */
 enum err offer_take(struct node *node, struct bytes cluster, struct members *table);
+/* Frees the offer's tables, and leaves it empty. */
 void offer_clear(struct offer *offer);
 
 /* ---- grow.c ---------------------------------------------------------------------------------- */
+/* Called at each tick. Updates whether this node must refuse writes or all requests, and ends the wait after
+ * startup. */
 void grow_tick(struct node *node);
-void grow_second(struct node *node);
+/* Updates the alarm missing_nodes, and starts a round of probes. Called once a second. */
+void grow_each_second(struct node *node);
 /* Returns ERR_OLD_DIRECTORY if this node's real cluster seems to run elsewhere, ERR_STARTING while that is not known
  * yet, and otherwise OK. */
 enum err grow_rejection(const struct node *node);
@@ -277,8 +287,11 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
 uint32_t grow_count_missing(const struct node *node);
 
 /* ---- restored.c ------------------------------------------------------------------------------ */
+/* Reads the marks that say whether this node is unused, was turned away, or has stopped for a relative. */
 enum err restored_boot(struct node *node, struct why *why);
+/* Sets whether an unused node must still ask the listed nodes before it serves (node_is_asking). Called at startup. */
 void restored_start(struct node *node);
+/* Called at each tick. Updates this node's standing and the alarm old_nodes, and ends a stop if an operator says so. */
 void restored_tick(struct node *node);
 /* Called when this node has connected to `member`, which it has from its member table or its configuration, and a
  * relative of its cluster has answered. May end the node. */
@@ -288,25 +301,32 @@ void restored_found_relative(struct node *node, const struct node_member *member
 void restored_called_by_relative(struct node *node, const char *name);
 
 /* ---- replace.c ------------------------------------------------------------------------------- */
-void replace_second(struct node *node);
-/* Handles the answer to a probe. Returns false if replace.c did not send that probe. */
+/* On the leader of slot 0, reverses a replacement whose old member is back, and probes a member that may have lost
+ * its disk. Called once a second. */
+void replace_each_second(struct node *node);
+/* Handles the answer to a probe, and proposes to replace the member if it has lost its disk. Returns false if
+ * replace.c did not send that probe. */
 bool replace_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Raises the alarm node_replaced if this node is replacing an earlier member with its name. */
 void replace_raise_alarm(struct node *node);
 
 /* ---- reconfigure.c --------------------------------------------------------------------------- */
-void reconfigure_second(struct node *node);
+/* Brings the Raft configuration of each slot that this node leads one step closer to the table. Called once a
+ * second. */
+void reconfigure_each_second(struct node *node);
 /* Whether the peer is up, and has stored and applied nearly the whole log. This node must lead the group. */
 bool peer_is_complete(const struct group *group, const struct raft_status *status,
                       const struct raft_progress_status *peer);
 
 /* ---- remove_replica.c and balance.c ---------------------------------------------------------- */
-void removal_second(struct node *node);
+/* Advances the removal of each replica whose slot has moved to other nodes. Called once a second. */
+void removal_each_second(struct node *node);
 /* Whether the group may receive Raft packets. False once the removal of its replica is due. */
 bool removal_accepts_packets(const struct group *group);
 /* Whether the group's Raft timeouts may fire. False from the first confirmation on, so that it does not campaign. */
 bool removal_may_tick(const struct group *group);
-void balance_second(struct node *node);
+/* Transfers a few leaderships if this node leads more slots than another one. Called once a second. */
+void balance_each_second(struct node *node);
 /* Whether leadership may be transferred to node `id`. False for a while after a transfer to it has failed. */
 bool balance_may_take(const struct node *node, node_id id);
 /* Starts a leadership transfer to node `to`. Returns false if the transfer cannot start now. */
