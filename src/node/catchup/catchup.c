@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the catch-up state, and dispatches events to sender.c and receiver.c. catchup.h has the overview. */
+/* Creates the state for catch-ups, and passes events to sender.c and receiver.c. In a *catch-up*, also called an
+ * *install*, the leader of a slot (a shard) copies its data to a replica that is too far behind for the Raft log.
+ * The data travels in *chunks*. catchup.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -37,6 +39,7 @@ void catchup_tick(struct node *node)
 
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body)
 {
+    /* A FETCH is the receiver's request for chunks. All other kinds come from the sender. */
     if (chunk->kind == CHUNK_FETCH)
         sender_fetch(node, from, chunk);
     else

@@ -18,7 +18,10 @@ struct marker;
 /* on_offer is called whenever this node offers an install of a slot to a peer. */
 struct catchup *catchup_new(uint32_t slots, void (*on_offer)(struct group *group, node_id peer));
 void catchup_free(struct node *node); /* no background or disk work may be pending */
-void catchup_run(struct node *node);  /* each turn */
+/* Starts the installs that have waited for a free session. Call it in each turn of the event loop. */
+void catchup_run(struct node *node);
+/* Ends sessions that have timed out, and repeats requests that got no answer. Call it at each tick of the Raft
+ * timers. */
 void catchup_tick(struct node *node);
 /* Handles an INSTALL frame from a peer. body is the encoded chunk, and is borrowed. */
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
@@ -26,18 +29,20 @@ void catchup_receive(struct node *node, node_id from, const struct chunk *chunk,
 /* ---- the leader ------------------------------------------------------------------------------ */
 /* Starts or queues a session for a peer that, according to the Raft core, needs an install. */
 void sender_need(struct group *group, const struct raft_need *need);
-/* Ends the sessions that the Raft core has dropped, or all sessions if this replica may no longer lead. Call it
- * whenever the core's output has been processed, and after a quarantine. */
+/* Ends the sessions that the Raft core no longer tracks, or all sessions if this replica may no longer lead. Call it
+ * whenever the core's output has been processed, and after the replica's rows were found to be wrong. */
 void sender_check(struct group *group);
-void sender_lost(struct node *node, node_id peer); /* the connection to peer broke */
+/* Called when the connection to peer has broken. Its sessions then send their chunks again at its next request. */
+void sender_lost(struct node *node, node_id peer);
 /* Forces a full install on a member of the slot, even if it is up to date. Errors: as raft_order_install */
 enum err sender_order(struct group *group, node_id peer, enum node_catchup_reason reason);
 void full_sync_call(struct group *group, struct node_call *call); /* NODE_CALL_FULL_SYNC */
 /* Returns the index after which the log must be kept for installs, or UINT64_MAX if installs need no entries. */
 raft_index sender_pin(const struct group *group);
-/* Ends all sessions of the slot, so that its log can be compacted. */
+/* Ends all sessions of the slot, so that its log can be compacted. `text` is the reason, for the log message. */
 void sender_unpin(struct group *group, const char *text);
-void sender_get_progress(const struct group *group, struct node_replica *ret); /* sets ret->transfer_* */
+/* Sets ret->transfer_* to the progress of the slot's install on the node ret->node, if one is running. */
+void sender_get_progress(const struct group *group, struct node_replica *ret);
 
 /* ---- the replica that is brought up to date -------------------------------------------------- */
 /* Restores the receiver's state from an install marker that was found in the store at startup. */
@@ -47,7 +52,9 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
 /* Adds the install's final batch to the disk thread's next job. Call it when the Raft core has moved its log to the
  * install's target. */
 void receiver_installed(struct group *group, const struct raft_update *update);
-void receiver_wrote_last(struct group *group); /* the final batch is written, but not synced */
+/* Called when the install's final batch is written, but not yet synced. Puts the replica back into service. */
+void receiver_wrote_last(struct group *group);
+/* Called when the final batch of the install at `target` is synced. Counts and logs the success. */
 void receiver_is_durable(struct group *group, struct raft_pos target);
 /* Removes the slot's state from this node and stores `marker` in its place. on_removed is called when the removal is
  * written, or has failed. */
@@ -57,6 +64,7 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
  * replica can apply no more entries. */
 void receiver_halt(struct group *group);
 bool receiver_is_idle(const struct group *group); /* whether no disk work of an install is pending */
+/* Returns how many bytes and rows of the current or last install are written. */
 void receiver_get_progress(const struct group *group, uint64_t *ret_bytes, uint64_t *ret_rows);
 
 #endif

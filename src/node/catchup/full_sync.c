@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An operator's request to replace a replica by a full copy. The slot's leader carries it out. */
+/* Handles an operator's request to replace the replica of a slot (a shard) on one node by a full copy of the
+ * leader's data. The request is a *call*, which waiter_finish answers. The slot's leader carries it out. */
 #include "base/origin.h"
 #include "node/calls/calls.h"
 #include "node/catchup/state.h"
@@ -8,6 +9,8 @@
 void full_sync_call(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* route_to_leader takes over the call unless this node leads the slot. */
     if (route_to_leader(group, call))
         return;
     if (call->full_sync.node == node->options.id) {
@@ -15,6 +18,7 @@ void full_sync_call(struct group *group, struct node_call *call)
         return;
     }
 
+    /* Order the copy, if that node is a member of the slot. The answer does not wait for the copy. */
     struct raft_status status;
     raft_status(group->raft, &status);
     enum err err = ERR_NOT_FOUND;

@@ -13,7 +13,20 @@
  *
  * A chunk is used only if its session, term and sender are those that the core accepted, and if it is the next
  * one. After a restart, the install in the marker continues from the stored cursor if the sender still offers that
- * session; otherwise another install begins. The replica is unusable until an install has succeeded. */
+ * session; otherwise another install begins. The replica is unusable until an install has succeeded.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). The *core* (group->raft) is its Raft
+ *     algorithm.
+ *   - row: a key and its value in the store. A *batch* is a set of changes that is written at once.
+ *   - full install, delta: the leader sends all rows of the slot, or only those that have changed.
+ *   - session: the id of one install.
+ *   - install marker: a stored value that says that an install has begun and not ended.
+ *   - digest: a hash of all rows of the slot.
+ *   - sink: the object that writes the received rows to the store (msg/install.h). Only the disk thread uses it. The
+ *     event loop queues an *op* (struct sink_op) for each step, in the next *disk job*, and gets the result later.
+ *   - credits: how many chunks the sender may send without waiting for another request (FETCH).
+ *   - quarantine: the state of a replica whose rows were found to be wrong. It serves no reads until a full install. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -34,7 +47,7 @@ enum {
     LOG_EVERY_MS = 5000
 };
 
-static const char *mode_of(const struct raft_install *install)
+static const char *mode_name(const struct raft_install *install)
 {
     return install->kind == RAFT_FULL ? "full" : "delta";
 }
@@ -106,6 +119,7 @@ static enum err sink_begin(struct node *node, struct sink_op *op, struct store_b
     return msg_sink_begin(node->msg, &options, batch, op->sink, &op->why);
 }
 
+/* Frees the slot's sink, and adds to batch the removal of all the slot's rows, and the marker that records this. */
 static enum err sink_remove(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     msg_sink_free(*op->sink);
@@ -113,7 +127,8 @@ static enum err sink_remove(struct node *node, struct sink_op *op, struct store_
     return msg_drop(node->msg, op->group->slot, buf_bytes(&op->marker), batch, &op->why);
 }
 
-/* Verifies the copy against the sender's end. On success, op->batch has the final batch, and the sink is freed. */
+/* Verifies the written rows against op->end, the sender's summary of the copy. On success, op->batch has the final
+ * batch, and the sink is freed. */
 static enum err sink_finish(struct node *node, struct sink_op *op)
 {
     assert(*op->sink != NULL && op->batch == NULL);
@@ -132,8 +147,8 @@ static enum err sink_finish(struct node *node, struct sink_op *op)
     return err;
 }
 
-/* Writes one chunk of rows. */
-static enum err sink_rows(struct sink_op *op)
+/* Writes the rows of the chunk in op->body to the store, unless the disk is too full. */
+static enum err sink_write_rows(struct sink_op *op)
 {
     assert(*op->sink != NULL && op->body != NULL);
     struct chunk chunk;
@@ -148,7 +163,9 @@ static enum err sink_rows(struct sink_op *op)
     return err;
 }
 
-static enum err sink_do(struct node *node, struct sink_op *op, struct store_batch *batch)
+/* Carries out the op on the disk thread. `batch` is the disk job's batch for SINK_BEGIN and SINK_REMOVE, and NULL
+ * for the other kinds. Rows and the finish are ignored if the slot has no sink. */
+static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     switch (op->kind) {
     case SINK_BEGIN:
@@ -159,7 +176,7 @@ static enum err sink_do(struct node *node, struct sink_op *op, struct store_batc
         *op->sink = NULL;
         return msg_sink_resume(node->msg, op->group->slot, op->sink, &op->why);
     case SINK_ROWS:
-        return *op->sink == NULL ? ERR_IGNORED : sink_rows(op);
+        return *op->sink == NULL ? ERR_IGNORED : sink_write_rows(op);
     case SINK_FINISH:
         return *op->sink == NULL ? ERR_IGNORED : sink_finish(node, op);
     case SINK_REMOVE:
@@ -168,11 +185,12 @@ static enum err sink_do(struct node *node, struct sink_op *op, struct store_batc
     return ERR_INTERNAL;
 }
 
-/* Runs an op on the disk thread. Only a failed disk stops the node. Other errors stay in op->err, for the loop. */
+/* The disk thread's entry point for an op. Returns an error only if the disk has failed, which stops the node. Other
+ * errors stay in op->err, for the event loop. */
 static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
-    op->err = sink_do(op->group->node, op, batch);
+    op->err = run_by_kind(op->group->node, op, batch);
     if (op->err == ERR_DISK_FAILED)
         return why_set(why, op->err, "%s", op->why.text);
 
@@ -187,36 +205,39 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
 
 /* ---- loop: fetching -------------------------------------------------------------------------- */
 
-static void sink_op_reported(struct disk_task *task);
+static void sink_op_done(struct disk_task *task);
 
-static void sink_op_forget(struct disk_task *task)
+/* Called instead of sink_op_done if the op is dropped or the node stops. Frees the op, and ignores its result. */
+static void sink_op_discard(struct disk_task *task)
 {
     sink_op_free(CONTAINER_OF(task, struct sink_op, task));
 }
 
-/* Creates an op, and adds it to the next disk job. The caller then sets the fields of its kind. */
-static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
+/* Creates an op, and adds it to the next disk job. The caller then sets the fields that this kind of op needs.
+ * sink_op_done or sink_op_discard frees the op. */
+static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
 {
     assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
-    assert(catchup_of(group)->receiver.last == NULL); /* a task after the final batch would never leave `ops` */
+    assert(catchup_of(group)->receiver.final_batch == NULL); /* no op may follow the final batch */
     struct sink_op *op = alloc_zero(sizeof(*op));
     *op = (struct sink_op){
-        .task = {.slot = group->slot, .run = sink_op_run, .done = sink_op_reported, .forget = sink_op_forget},
+        .task = {.slot = group->slot, .run = sink_op_run, .done = sink_op_done, .forget = sink_op_discard},
         .group = group,
         .kind = kind,
         .session = catchup_of(group)->receiver.install.session,
         .sink = &catchup_of(group)->sink};
     list_init(&op->reads);
 
-    /* These two kinds add their rows to the batch of the disk job. */
-    bool is_first = kind == SINK_BEGIN || kind == SINK_REMOVE;
-    disk_add_task(group->node, is_first ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
+    /* These two kinds add their changes to the disk job's own batch, so they run in the part of the job that writes
+     * it. */
+    bool uses_job_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
+    disk_add_task(group->node, uses_job_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.ops++;
     return op;
 }
 
-/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->favoured, gets several. The
- * others still get one: with none, their senders would time out. */
+/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->favoured, gets several: the
+ * first one that asks. The other slots still get one, because with none their senders would time out. */
 static uint32_t choose_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -225,7 +246,7 @@ static uint32_t choose_credits(struct group *group)
     return catchup->favoured == group ? NODE_CATCHUP_CREDITS : 1;
 }
 
-/* Lets another slot become the favoured one (choose_credits). */
+/* Called when the slot stops fetching. Lets another slot become the one that gets several credits (choose_credits). */
 static void return_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -233,7 +254,7 @@ static void return_credits(struct group *group)
         catchup->favoured = NULL;
 }
 
-/* Asks the sender for the chunks from the first one that is not written yet. */
+/* Asks the sender for more chunks, beginning with the first one that is not written yet. */
 static void receiver_fetch(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -251,31 +272,32 @@ static void receiver_fetch(struct group *group)
 }
 
 /* Counts and logs a chunk that is dropped. The sender is not told. */
-static void receiver_refuse(struct group *group, const struct chunk *chunk, node_id from, const char *why)
+static void drop_chunk(struct group *group, const struct chunk *chunk, node_id from, const char *reason)
 {
     STAT_ADD(group->node, refused_chunks_total, 1);
     log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "refused a chunk of a catch-up",
               "slot=%u peer=%" PRIu64 " session=%" PRIx64 " term=%" PRIu64 " why=%s", group->slot, from, chunk->session,
-              chunk->term, LOG_QUOTED(why));
+              chunk->term, LOG_QUOTED(reason));
 }
 
-/* Abandons the install. The Raft core reports the failure to the leader, which then offers another install. */
+/* Abandons the install, and logs the message `what`. The Raft core reports the failure to the leader, which then
+ * offers another install. */
 static void receiver_fail(struct group *group, const char *what, const char *detail)
 {
     assert(group->state == REPLICA_INSTALLING);
     struct receiver *receiver = &catchup_of(group)->receiver;
     log_error("node", what, "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " detail=%s", group->slot,
-              receiver->from, mode_of(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
+              receiver->from, mode_name(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
 
     receiver->is_stopped = true;
     return_credits(group);
-    raft_install_received(group->raft, receiver->install.session, false);
+    raft_install_received(group->raft, receiver->install.session, /* ok */ false);
     group_dirty(group);
 }
 
 /* ---- the start of an install ----------------------------------------------------------------- */
 
-/* Ends the calls that wait for this replica: reads are redirected, and commands get an unknown outcome. */
+/* Ends the requests that wait for this replica: reads are redirected, and writes get an unknown outcome. */
 static void end_calls(struct group *group)
 {
     struct node *node = group->node;
@@ -294,8 +316,9 @@ void receiver_halt(struct group *group)
     end_calls(group);
 }
 
-/* Enters state `next` and stops everything that uses the slot's rows, which are about to be replaced or removed. */
-static void stop_using(struct group *group, enum replica_state next)
+/* Puts the replica into the state `next`, and stops everything that uses the slot's rows, which are about to be
+ * replaced or removed. Frees what an earlier install has left in struct receiver; the caller must reset that struct. */
+static void stop_using_rows(struct group *group, enum replica_state next)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     replica_enter(group, next);
@@ -303,7 +326,7 @@ static void stop_using(struct group *group, enum replica_state next)
     disk_drop_tasks(group);
     end_calls(group);
     return_credits(group);
-    store_batch_free(receiver->last);
+    store_batch_free(receiver->final_batch);
     buf_done(&receiver->cursor);
 }
 
@@ -316,7 +339,7 @@ void receiver_boot(struct group *group, const struct marker *marker)
     receiver->install = marker->install;
     if (!marker_is_removed(marker)) {
         log_info("node", "found an unfinished catch-up", "slot=%u session=%" PRIx64 " mode=%s", group->slot,
-                 marker->install.session, mode_of(&marker->install));
+                 marker->install.session, mode_name(&marker->install));
     }
 }
 
@@ -329,27 +352,27 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
 
     /* If the stored marker has this session, its rows are partly written, and the copy continues at the stored
      * cursor. */
-    bool continues = receiver->has_marker && receiver->install.session == install->session;
+    bool is_resumed = receiver->has_marker && receiver->install.session == install->session;
 
-    stop_using(group, REPLICA_INSTALLING);
-    *receiver = (struct receiver){.has_marker = continues,
+    stop_using_rows(group, REPLICA_INSTALLING);
+    *receiver = (struct receiver){.has_marker = is_resumed,
                                   .from = from,
                                   .term = term,
                                   .install = *install,
                                   .started_ms = node->now_ms,
                                   .progress_ms = node->now_ms};
 
-    if (continues) {
-        (void)receiver_op(group, SINK_RESUME);
+    if (is_resumed) {
+        (void)queue_sink_op(group, SINK_RESUME);
     } else {
-        struct sink_op *op = receiver_op(group, SINK_BEGIN);
+        struct sink_op *op = queue_sink_op(group, SINK_BEGIN);
         op->install = *install;
-        marker_encode(&op->marker, &(struct marker){*install, term, from});
+        marker_encode(&op->marker, &(struct marker){.install = *install, .term = term, .from = from});
     }
 
-    log_info("node", continues ? "catch-up continues after a restart" : "catch-up accepted",
+    log_info("node", is_resumed ? "catch-up continues after a restart" : "catch-up accepted",
              "slot=%u leader=%" PRIu64 " mode=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64, group->slot,
-             from, mode_of(install), install->session, install->base, install->target.index);
+             from, mode_name(install), install->session, install->base, install->target.index);
 }
 
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed)
@@ -358,10 +381,10 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
     assert(marker_is_removed(marker));
     struct receiver *receiver = &catchup_of(group)->receiver;
 
-    stop_using(group, REPLICA_REMOVING);
+    stop_using_rows(group, REPLICA_REMOVING);
     *receiver = (struct receiver){.install = marker->install, .has_marker = true};
 
-    struct sink_op *op = receiver_op(group, SINK_REMOVE);
+    struct sink_op *op = queue_sink_op(group, SINK_REMOVE);
     marker_encode(&op->marker, marker);
     op->on_removed = on_removed;
 }
@@ -369,12 +392,12 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
 bool receiver_is_idle(const struct group *group)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
-    return receiver->ops == 0 && receiver->last == NULL;
+    return receiver->ops == 0 && receiver->final_batch == NULL;
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* Starts the verification once the sender's end has arrived, and all chunks before it are written. */
+/* Queues the verification of the copy, once the sender's END chunk has arrived and all chunks before it are written. */
 static void receiver_try_finish(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -385,23 +408,26 @@ static void receiver_try_finish(struct group *group)
         return;
 
     receiver->is_finishing = true;
-    struct sink_op *op = receiver_op(group, SINK_FINISH);
+    struct sink_op *op = queue_sink_op(group, SINK_FINISH);
     op->end = receiver->end;
 }
 
+/* Loads one share of the stored rows that a delta chunk needs into the cache (prefetch_for_delta). Thread:
+ * background */
 static void chunk_reads_run(struct node_background_job *job)
 {
     const struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
     struct chunk chunk;
-    if (chunk_decode(blob_bytes(reads->body), &chunk, NULL) == OK)
+    if (chunk_decode(blob_bytes(reads->body), &chunk, /* why */ NULL) == OK)
         msg_sink_read_ahead(job->node->msg, &chunk.rows, reads->share, reads->shares);
 }
 
+/* Called on the event loop when one job of prefetch_for_delta has ended, or is dropped. Frees the job. */
 static void chunk_reads_done(struct node_background_job *job)
 {
     struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
 
-    /* The disk thread may write the chunk when the last of its reads has ended. */
+    /* The op is held back from the disk thread until the last of its jobs has ended. */
     list_remove(&reads->link);
     if (reads->op != NULL)
         reads->op->task.is_held = !list_is_empty(&reads->op->reads);
@@ -409,9 +435,10 @@ static void chunk_reads_done(struct node_background_job *job)
     free(reads);
 }
 
-/* Loads the stored rows for a delta chunk on read threads first. Merging a delta reads a row for nearly every row
- * that it writes, and the disk thread must not wait for those reads. */
-static void read_ahead(struct sink_op *op, uint32_t rows_count)
+/* Starts jobs on read threads that load the stored rows for a delta chunk into the cache, and holds the op back
+ * until they have ended. Merging a delta reads a row for nearly every row that it writes, and the disk thread must
+ * not wait for those reads. */
+static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
     for (uint32_t i = 0; i < shares; i++) {
@@ -431,34 +458,36 @@ static void read_ahead(struct sink_op *op, uint32_t rows_count)
 }
 
 /* Queues a chunk of rows for the disk thread, if it is the next one. */
-static void receiver_rows(struct group *group, const struct chunk *chunk, node_id from, struct bytes body)
+static void receive_rows_chunk(struct group *group, const struct chunk *chunk, node_id from, struct bytes body)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     uint64_t number = chunk->rows.number;
     if (number < receiver->wanted)
         return; /* a duplicate */
+
+    /* Accept only the next chunk, and only while no more ops wait for the disk than the credits allow. */
     if (number > receiver->wanted || receiver->ops > NODE_CATCHUP_CREDITS) {
-        receiver_refuse(group, chunk, from, "an earlier chunk is missing");
+        drop_chunk(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
     }
 
-    struct sink_op *op = receiver_op(group, SINK_ROWS);
+    struct sink_op *op = queue_sink_op(group, SINK_ROWS);
     op->body = blob_copy(body);
     if (receiver->install.kind == RAFT_DELTA)
-        read_ahead(op, chunk->rows.count);
+        prefetch_for_delta(op, chunk->rows.count);
 
     receiver->wanted++;
     receiver->progress_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, body.len);
 }
 
-/* Handles the sender's END chunk. */
-static void receiver_end(struct group *group, const struct chunk *chunk, node_id from)
+/* Handles the sender's END chunk, which says how many chunks of rows it has sent, and what their result must be. */
+static void receive_end_chunk(struct group *group, const struct chunk *chunk, node_id from)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     const struct chunk_end *end = &chunk->end;
     if (end->target.index != receiver->install.target.index || end->target.term != receiver->install.target.term) {
-        receiver_refuse(group, chunk, from, "it ends at another target");
+        drop_chunk(group, chunk, from, "it ends at another target");
         return;
     }
 
@@ -470,7 +499,7 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
     receiver_try_finish(group);
 }
 
-/* Whether an install is running, its marker is stored, and its sender has not ended it. */
+/* Whether an install is running, its marker is stored, and it has not been stopped or abandoned. */
 static bool is_receiving(const struct group *group)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
@@ -492,17 +521,19 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
     struct group *group = node_group(node, chunk->slot);
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (!is_expected(group, chunk, from)) {
-        receiver_refuse(group, chunk, from, "it belongs to another session");
+        drop_chunk(group, chunk, from, "it belongs to another session");
         return;
     }
 
+    /* Once all rows are written, any further chunk is a duplicate. */
     if (receiver->is_finishing)
-        return; /* a duplicate */
+        return;
+
     if (chunk->kind == CHUNK_ROWS) {
-        receiver_rows(group, chunk, from, body);
+        receive_rows_chunk(group, chunk, from, body);
     } else if (chunk->kind == CHUNK_END) {
-        receiver_end(group, chunk, from);
-    } else {
+        receive_end_chunk(group, chunk, from);
+    } else { /* CHUNK_STOP */
         log_warn("node", "the sender ended the catch-up: waiting for another one",
                  "slot=%u peer=%" PRIu64 " session=%" PRIx64 " error=%s", group->slot, from, chunk->session,
                  err_slug(chunk->stop));
@@ -514,7 +545,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
 /* ---- results of the disk thread -------------------------------------------------------------- */
 
 /* Handles the result of SINK_BEGIN or SINK_RESUME: the marker is stored, so the first chunk can be fetched. */
-static void receiver_began(struct group *group, struct sink_op *op)
+static void handle_begin_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
@@ -522,6 +553,8 @@ static void receiver_began(struct group *group, struct sink_op *op)
         return;
     }
 
+    /* Continue where the sink stands: at the first chunk, or at the stored cursor. Take the cursor's buffer from the
+     * op. */
     receiver->is_ready = receiver->has_marker = true;
     receiver->written = receiver->wanted = op->info.next_number;
     receiver->cursor = op->cursor;
@@ -537,8 +570,9 @@ static void receiver_began(struct group *group, struct sink_op *op)
     receiver_fetch(group);
 }
 
-/* Handles the result of SINK_ROWS. */
-static void receiver_wrote(struct group *group, struct sink_op *op)
+/* Handles the result of SINK_ROWS: records the progress, and then finishes or fetches more chunks. A chunk that
+ * could not be written is fetched again, but too many damaged ones in a row abandon the install. */
+static void handle_rows_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
@@ -577,12 +611,14 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
         receiver_fetch(group);
 }
 
-/* Handles the result of SINK_FINISH. On success, the Raft core ends the install, and receiver_installed follows. */
-static void receiver_finished(struct group *group, struct sink_op *op)
+/* Handles the result of SINK_FINISH. On success, keeps the final batch and tells the Raft core. The core then ends
+ * the install, and receiver_installed hands that batch to the disk thread. */
+static void handle_finish_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
-        /* After a failed delta, a full copy follows. After a failed full copy, there is nothing better to try. */
+        /* After a failed delta, a full copy follows. After a failed full copy there is nothing better to try, so
+         * raise an alarm. */
         if (receiver->install.kind == RAFT_FULL) {
             atomic_store(&group->is_diverged, true);
             alarm_raise(group->node, NODE_ALARM_DIVERGED,
@@ -592,14 +628,14 @@ static void receiver_finished(struct group *group, struct sink_op *op)
         return;
     }
 
-    receiver->last = op->batch;
+    receiver->final_batch = op->batch;
     op->batch = NULL;
-    raft_install_received(group->raft, receiver->install.session, true);
+    raft_install_received(group->raft, receiver->install.session, /* ok */ true);
     group_dirty(group);
 }
 
-/* Passes the result of an op to the handler for its kind. */
-static void receiver_reported(struct group *group, struct sink_op *op)
+/* Passes the result of an op to the handler for its kind, and counts the op as ended. */
+static void handle_op_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->kind == SINK_REMOVE) {
@@ -615,30 +651,32 @@ static void receiver_reported(struct group *group, struct sink_op *op)
     switch (op->kind) {
     case SINK_BEGIN:
     case SINK_RESUME:
-        receiver_began(group, op);
+        handle_begin_result(group, op);
         return;
     case SINK_ROWS:
-        receiver_wrote(group, op);
+        handle_rows_result(group, op);
         return;
     case SINK_FINISH:
-        receiver_finished(group, op);
+        handle_finish_result(group, op);
         return;
     case SINK_REMOVE:
         break;
     }
 }
 
-static void sink_op_reported(struct disk_task *task)
+/* Called on the event loop when the disk thread has run an op. Handles the result, and frees the op. */
+static void sink_op_done(struct disk_task *task)
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
-    receiver_reported(op->group, op);
+    handle_op_result(op->group, op);
     sink_op_free(op);
 }
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* Stores the install's Raft configuration as the slot's oldest one, and removes the others. With keeps_log,
- * configurations after the target are kept. */
+/* Adds to batch the install's Raft configuration as the slot's oldest one, and the removal of the others. With
+ * keeps_log, configurations after the target are kept. Updates group->config_rows, the log indexes of the stored
+ * configurations. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
 {
     const struct raft_install *install = &catchup_of(group)->receiver.install;
@@ -663,8 +701,8 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     group->config_rows[0] = install->config_pos.index;
 }
 
-/* Makes the stored log, and the group's copy of it, begin after the install's target. The Raft core has already
- * decided whether the entries after the target stay. */
+/* Makes the Raft log begin after the install's target: on disk by adding to batch, and in the group's fields. The
+ * Raft core has already decided whether the entries after the target stay. */
 static void receiver_reset_log(struct group *group, struct store_batch *batch)
 {
     struct raft_pos target = catchup_of(group)->receiver.install.target;
@@ -679,6 +717,7 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
         store_reset_log(batch, group->slot, target.index, target.term);
     receiver_put_configs(group, batch, keeps_log);
 
+    /* Do the same to the tail, which has the newest entries in memory. */
     if (keeps_log) {
         tail_evict(&group->tail, target.index);
     } else {
@@ -698,8 +737,9 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     FAILPOINT("receiver.installed");
     assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
 
-    struct store_batch *batch = receiver->last;
-    receiver->last = NULL;
+    /* Add the new start of the log, and Raft's hard state (term, vote and commit index), to the final batch. */
+    struct store_batch *batch = receiver->final_batch;
+    receiver->final_batch = NULL;
     assert(batch != NULL);
     receiver_reset_log(group, batch);
     struct raftlog_state hard = {update->term, update->vote, update->commit};
@@ -709,14 +749,15 @@ void receiver_installed(struct group *group, const struct raft_update *update)
      * `batch`, and would overwrite the new values. So put them there too. */
     store_put_hard_state(disk_batch(node), group->slot, &hard);
 
-    /* Remove the stored quarantine, unless the replica is still quarantined. That can be so only after a delta: a
-     * full install has ended the quarantine in the core. */
+    /* Remove the stored mark of a quarantine, unless the replica is still quarantined. That can be so only after a
+     * delta: a full install has ended the quarantine in the core. */
     if (!group_is_quarantined(group)) {
         store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
         /* The batch of the next disk job may also store a quarantine, which concerned the old rows. Override it. */
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
 
+    /* A full install also ends the suspicion that the replica has lost log entries. */
     if (receiver->install.kind == RAFT_FULL)
         store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
@@ -732,7 +773,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
 void receiver_wrote_last(struct group *group)
 {
     assert(group->state == REPLICA_FINISHING || group->state == REPLICA_INSTALLING);
-    if (group->state == REPLICA_FINISHING) /* else the next install has begun */
+    if (group->state == REPLICA_FINISHING) /* otherwise the next install has already begun */
         replica_enter(group, group_is_quarantined(group) ? REPLICA_QUARANTINED : REPLICA_NORMAL);
 }
 
@@ -745,6 +786,8 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
 
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
+
+    /* The alarm about wrong rows ends, unless the replica is still quarantined. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",
@@ -757,7 +800,6 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-/* Fetches again when nothing has come for a while: chunks were lost or refused. */
 void receiver_tick(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -765,7 +807,7 @@ void receiver_tick(struct node *node)
         struct receiver *receiver = &catchup_of(group)->receiver;
         if (!is_receiving(group))
             continue;
-        if (receiver->is_finishing || receiver->ops > 0) /* it waits for the disk, not for the sender */
+        if (receiver->is_finishing || receiver->ops > 0) /* the install waits for the disk, not for the sender */
             continue;
 
         if (raft_current_term(group->raft) != receiver->term) {
@@ -774,6 +816,7 @@ void receiver_tick(struct node *node)
             continue;
         }
 
+        /* Fetch again from the first chunk that is not written. */
         bool is_stalled = node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS;
         bool has_just_fetched = node->now_ms - receiver->fetched_ms < NODE_CATCHUP_REFETCH_MS;
         if (is_stalled && !has_just_fetched) {
@@ -786,7 +829,7 @@ void receiver_tick(struct node *node)
 
 void receiver_free(struct slot_catchup *catchup)
 {
-    store_batch_free(catchup->receiver.last);
+    store_batch_free(catchup->receiver.final_batch);
     buf_done(&catchup->receiver.cursor);
     msg_sink_free(catchup->sink);
 }

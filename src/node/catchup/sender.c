@@ -12,7 +12,20 @@
  *
  * Sending all chunks is not yet success. A session succeeds when the Raft core no longer tracks it and the peer's match
  * index is at least T. It fails if the peer is silent for 10 s, after an hour, when the log grows to twice its size
- * limit, and on errors of the store. The peer then receives STOP, and the core tries again later. */
+ * limit, and on errors of the store. The peer then receives STOP, and the core tries again later.
+ *
+ * Terms:
+ *   - install: the leader copies the stored data (*rows*) of a slot, which is a shard, to a replica that is too far
+ *     behind for the Raft log. A *full* install sends all rows, and a *delta* only those that have changed.
+ *   - core: the slot's Raft algorithm (group->raft). It reports the *need* for an install, and *offers* it to the
+ *     peer.
+ *   - target: the log position T of the sent rows.
+ *   - source: the object that reads the rows from the snapshot (msg/install.h).
+ *   - chunk: the rows that are sent in one piece. A *cursor* is a position between two chunks.
+ *   - delete log: the stored record of the slot's deletes. Its *floor* is the log index up to which records were
+ *     removed.
+ *   - ordered: a full install that is demanded whatever the peer's state, by sender_order or by the core.
+ *   - job: work for a background thread. Its `run` function is called there, and then `done` on the event loop. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -117,8 +130,8 @@ static void session_close(struct session *session)
         session_free(session);
 }
 
-/* Sends an encoded chunk. send_frame adds a frame header of its own. Returns false if the frame was certainly not
- * sent. */
+/* Sends an encoded chunk, without the frame header at its start, because send_frame adds its own. Returns false if
+ * the chunk was certainly not sent. */
 static bool send_body(struct node *node, node_id to, struct buf *frame)
 {
     struct bytes body = bytes_of(frame->data + FRAME_HEADER_BYTES, frame->len - FRAME_HEADER_BYTES);
@@ -134,12 +147,15 @@ void sender_send(struct node *node, node_id to, const struct chunk *chunk)
     buf_done(&frame);
 }
 
+/* Tells the peer that the install with the id `session` cannot continue, because of `err`. */
 static void send_stop(struct node *node, node_id to, slot_id slot, uint64_t session, raft_term term, enum err err)
 {
     struct chunk chunk = {.kind = CHUNK_STOP, .slot = slot, .session = session, .term = term, .stop = err};
     sender_send(node, to, &chunk);
 }
 
+/* Tells the peer that all rows are sent. The END chunk has what the peer needs to verify them, and the Raft
+ * configuration at the target. */
 static void send_end(struct session *session)
 {
     struct chunk chunk = {.kind = CHUNK_END,
@@ -176,6 +192,7 @@ static void session_fail(struct session *session, enum err err, const char *text
     session_close(session);
 }
 
+/* Ends a session whose peer has reached the target, and counts and logs the success. */
 static void session_succeed(struct session *session)
 {
     assert(session->state == SESSION_OFFERED || session->state == SESSION_STREAMING);
@@ -199,6 +216,7 @@ static void session_succeed(struct session *session)
     session_close(session);
 }
 
+/* Ends all sessions of the slot as failed. */
 static void end_sessions(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
@@ -209,8 +227,8 @@ static void end_sessions(struct group *group, enum err err, const char *text)
     }
 }
 
-/* Whether this replica may send installs. A quarantined replica remains leader until it has transferred the slot,
- * but its wrong rows must not be copied. */
+/* Whether this replica may send installs. A replica whose rows were found to be wrong remains leader until it has
+ * transferred the slot, but those rows must not be copied. */
 static bool may_send(const struct group *group)
 {
     return group->role == RAFT_LEADER && replica_may(group, REPLICA_LEAD);
@@ -239,7 +257,8 @@ void sender_check(struct group *group)
             continue;
         }
 
-        /* The session goes on while the core tracks it. After that, the peer's match index shows the result. */
+        /* The session goes on while the core tracks it. After that, the peer's match index, up to which its log is
+         * known to equal the leader's, shows whether the install has succeeded. */
         if (session->state == SESSION_OPENING || peer->install_session == session->install.session)
             continue;
         if (peer->match >= session->install.target.index)
@@ -261,14 +280,18 @@ static struct session *session_find(struct node *node, slot_id slot, node_id pee
     return NULL;
 }
 
-static void session_forget(struct node_background_job *job)
+/* Called instead of the job's `done` function if the node stops first. */
+static void session_job_dropped(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
-    session->is_busy = false; /* sender_free frees it */
+
+    /* Only mark the job as ended. sender_free then frees the session. */
+    session->is_busy = false;
 }
 
-/* Chooses between a delta and a full install, and records the reason. */
-static void session_choose(struct session *session)
+/* Chooses between a delta and a full install, from the estimate of their sizes, and records the reason for the
+ * metrics. */
+static void choose_install_kind(struct session *session)
 {
     const struct msg_source_estimate *estimate = &session->estimate;
     session->install.kind = RAFT_FULL;
@@ -285,7 +308,8 @@ static void session_choose(struct session *session)
     }
 }
 
-/* Takes the snapshot, and chooses the kind of install. Thread: background */
+/* The first job of a session: takes the snapshot, and chooses the kind of install. Leaves the result in
+ * session->err. Thread: background */
 static void open_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -301,20 +325,23 @@ static void open_run(struct node_background_job *job)
     if (session->err != OK)
         return;
 
-    session_choose(session);
+    choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
     session->install.base = is_delta ? session->applied : 0;
     session->err = msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
                                     session->install.base, &session->why);
 }
 
-/* Finds the newest configuration at or before the target. It is committed, because the target is applied. */
-static enum err session_config(struct session *session, struct why *why)
+/* Sets the install's Raft configuration to the newest stored one at or before the target. It is committed, because
+ * the target is applied. Returns ERR_NOT_FOUND if there is none. */
+static enum err load_target_config(struct session *session, struct why *why)
 {
     struct group *group = session->group;
     struct raft_install *install = &session->install;
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
     enum err config_err = ERR_NOT_FOUND;
+
+    /* The configurations come in ascending order of their log index (store_iter_seq), so the last match wins. */
     while (store_iter_next(iter)) {
         struct raft_pos pos = {.index = store_iter_seq(iter)};
         struct bytes encoded = store_iter_config(iter, &pos.term);
@@ -346,10 +373,11 @@ static bool session_offer(struct session *session)
     assert(group->role == RAFT_LEADER && session->term == raft_current_term(group->raft));
 
     session->install.session = next_session_id(node);
-    session->install.target = (struct raft_pos){session->info.applied_term, session->info.applied_index};
+    session->install.target =
+        (struct raft_pos){.term = session->info.applied_term, .index = session->info.applied_index};
 
     struct why why = {0};
-    if (session->info.applied_index == 0 || session_config(session, &why) != OK) {
+    if (session->info.applied_index == 0 || load_target_config(session, &why) != OK) {
         log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot, LOG_QUOTED(why.text));
         return false;
     }
@@ -365,7 +393,8 @@ static bool session_offer(struct session *session)
     return peer != NULL && peer->install_session == session->install.session;
 }
 
-/* If the session has met a damaged row, has the slot checked. Raises an alarm if no other node has the slot. */
+/* If the session's job has met a damaged row, reports that, so that the slot's replicas are checked. Also raises an
+ * alarm if no other node has a copy of the slot. */
 static void session_note_damage(struct session *session)
 {
     struct group *group = session->group;
@@ -380,7 +409,8 @@ static void session_note_damage(struct session *session)
     }
 }
 
-/* Offers the install when its snapshot is taken, unless that has failed, or the session is out of date meanwhile. */
+/* Called when open_run has ended. Offers the install to the peer. Closes the session instead if the snapshot has
+ * failed, or if the session has ended or this node has lost its leadership meanwhile. */
 static void open_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -409,11 +439,12 @@ static void open_done(struct node_background_job *job)
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms;
 
-    /* If sender_order has not asked for the full install, the core has, as after a failed delta. */
+    /* Record the reason for an ordered install. If sender_order has not asked for it, the core has, as it does after
+     * a failed delta. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
-        bool is_ours = catchup->ordered_peer == session->peer;
-        session->reason = is_ours ? catchup->ordered_reason : NODE_WHY_REFUSED;
+        bool is_by_sender_order = catchup->ordered_peer == session->peer;
+        session->reason = is_by_sender_order ? catchup->ordered_reason : NODE_WHY_REFUSED;
     }
 
     log_info("node", "catch-up started",
@@ -425,7 +456,7 @@ static void open_done(struct node_background_job *job)
     group_touch(group);
 }
 
-static uint32_t sender_count(const struct node *node)
+static uint32_t count_sessions(const struct node *node)
 {
     uint32_t count = 0;
     for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next)
@@ -435,7 +466,7 @@ static uint32_t sender_count(const struct node *node)
 
 static bool can_start_session(const struct node *node)
 {
-    return sender_count(node) < NODE_CATCHUP_OUT_MAX;
+    return count_sessions(node) < NODE_CATCHUP_OUT_MAX;
 }
 
 /* Whether the peer seems to be down. A session for it would only keep other peers waiting. */
@@ -444,10 +475,13 @@ static bool peer_is_silent(struct group *group, node_id peer)
     struct raft_status status;
     raft_status(group->raft, &status);
     const struct raft_progress_status *progress = group_find_progress(&status, peer);
+
+    /* The connection to the peer has broken. */
     for (uint32_t i = 0; i < group->node->peers_count; i++)
         if (group->node->peers[i].member.id == peer && group->node->peers[i].lost)
             return true;
 
+    /* The peer has sent no Raft packet for too long. */
     if (progress == NULL || !progress->active)
         return true;
     uint64_t silent_ms = progress->silent_ticks * (uint64_t)group->node->options.tick_ms;
@@ -467,7 +501,7 @@ static void queue_need(struct group *group, const struct raft_need *need)
 
     if (catchup->waiting_count < NODE_CATCHUP_NEEDS_MAX) {
         catchup->waiting[catchup->waiting_count++] =
-            (struct waiting_need){group->slot, raft_current_term(group->raft), *need};
+            (struct waiting_need){.slot = group->slot, .term = raft_current_term(group->raft), .need = *need};
     }
 }
 
@@ -502,6 +536,7 @@ void sender_need(struct group *group, const struct raft_need *need)
         return;
     }
 
+    /* Open a session. It begins with a job that takes the snapshot. */
     struct session *session = alloc_zero(sizeof(*session));
     session->group = group;
     session->peer = need->peer;
@@ -514,7 +549,7 @@ void sender_need(struct group *group, const struct raft_need *need)
 
     session->job.run = open_run;
     session->job.done = open_done;
-    session->job.forget = session_forget;
+    session->job.forget = session_job_dropped;
     session->is_busy = true;
     background_submit(node, &session->job);
 }
@@ -532,7 +567,8 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* Reads and encodes the chunk number `next`. Thread: background */
+/* Reads and encodes the chunk with the number session->next into session->frame. After the last chunk, also prepares
+ * session->end. Leaves the result in session->err. Thread: background */
 static void chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -542,8 +578,9 @@ static void chunk_run(struct node_background_job *job)
     chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next);
     buf_clear(&session->frame);
     buf_clear(&session->next_cursor);
-    session->err = msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
-                                   0, &out, &session->next_cursor, &session->is_done, &session->why);
+    session->err =
+        msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
+                        /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->is_done, &session->why);
 
     if (session->err == OK) {
         session->frame_rows = out.head.rows.count;
@@ -556,9 +593,9 @@ static void chunk_run(struct node_background_job *job)
         session->err = why_set(&session->why, ERR_DISK_FAILED, "failed by failpoint");
 }
 
-static void session_pump(struct session *session);
+static void start_next_chunk(struct session *session);
 
-/* Sends the chunk that chunk_run has read, and starts to read the next one. */
+/* Called when chunk_run has ended. Sends the chunk that it has read, and starts to read the next one. */
 static void chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -575,9 +612,9 @@ static void chunk_done(struct node_background_job *job)
         return;
     }
 
-    /* The peer has asked for another chunk meanwhile. This one is dropped, and so is its error. */
+    /* The peer has asked for another chunk meanwhile. Drop this chunk, and also an error in reading it. */
     if (session->must_rewind) {
-        session_pump(session);
+        start_next_chunk(session);
         return;
     }
 
@@ -587,6 +624,7 @@ static void chunk_done(struct node_background_job *job)
         return;
     }
 
+    /* Send the chunk, and charge its size to the rate limit. */
     if (!send_body(node, session->peer, &session->frame))
         STAT_ADD(node, packets_dropped_total, 1); /* the peer fetches it again */
     node->catchup->tokens -= (int64_t)session->frame.len;
@@ -603,11 +641,12 @@ static void chunk_done(struct node_background_job *job)
     if (session->is_done)
         send_end(session);
     group_touch(session->group);
-    session_pump(session);
+    start_next_chunk(session);
 }
 
-/* Starts to read the next chunk, if it may be sent. */
-static void session_pump(struct session *session)
+/* Starts the job that reads the next chunk, after rewinding if the peer has asked for that. Does nothing while a job
+ * is running, if no chunk is left, or if the peer or the rate limit allows no further chunk now. */
+static void start_next_chunk(struct session *session)
 {
     struct node *node = session->group->node;
     if (session->is_busy || session->state != SESSION_STREAMING)
@@ -636,47 +675,50 @@ static void session_pump(struct session *session)
 
 /* Whether the link to the peer is still sending. On a slow link, a chunk can take longer than the peer waits before
  * it repeats its FETCH. Resending the chunk each time would keep the link from ever reaching the next one. */
-static bool session_is_in_transit(const struct session *session)
+static bool link_is_sending(const struct session *session)
 {
     const struct node_world *world = &session->group->node->world;
     return world->is_sending(world->arg, session->peer);
 }
 
-/* Handles a FETCH. Restarts at the peer's cursor if the peer asks for a chunk again, or for one that this session
- * has not reached. */
+/* Handles a FETCH: lets the session send up to fetch->credits chunks from fetch->number on. Restarts at the peer's
+ * cursor if the peer asks for a chunk again, or for one that this session has not reached. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
-    bool is_end = !session->is_busy && session->is_done && fetch->number == session->next;
-    bool is_again = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
-    bool is_in_transit = is_again && !session->is_lost && session_is_in_transit(session);
+    /* A FETCH is a repeat if it does not advance beyond the previous one, or if the link has broken since. */
+    bool lacks_only_end = !session->is_busy && session->is_done && fetch->number == session->next;
+    bool is_repeat = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
+    bool is_in_transit = is_repeat && !session->is_lost && link_is_sending(session);
 
     session->fetched = fetch->number;
     session->limit = fetch->number + fetch->credits;
     session->was_fetched = true;
     session->is_lost = false;
 
-    /* A slow link is still sending the chunk. */
+    /* The chunk is not lost: a slow link is still sending it. */
     if (is_in_transit)
         return;
 
     /* The peer has all chunks, and lacks only the END. */
-    if (is_end) {
+    if (lacks_only_end) {
         send_end(session);
         return;
     }
 
+    /* Restart at the peer's position, unless the session simply continues. A peer can also be further on than the
+     * session: by the number of its chunk, or by a cursor while the session is still at its first chunk. */
     bool is_ahead = fetch->number > session->next;
     bool starts_at_cursor = session->next == 0 && fetch->cursor.len != 0;
-    if (is_again || is_ahead || starts_at_cursor) {
+    if (is_repeat || is_ahead || starts_at_cursor) {
         session->must_rewind = true;
         session->rewind_to = fetch->number;
         buf_clear(&session->rewind_cursor);
         buf_append_bytes(&session->rewind_cursor, fetch->cursor);
     }
-    session_pump(session);
+    start_next_chunk(session);
 }
 
-/* Whether the chunk belongs to this session, and the session has not ended. */
+/* Whether the chunk, a FETCH from the peer, belongs to this session, and the session has not ended. */
 static bool session_accepts(const struct session *session, const struct chunk *chunk)
 {
     bool is_same = session->install.session == chunk->session && session->term == chunk->term;
@@ -698,19 +740,20 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-/* Refills the token bucket that limits all sessions to rate_of_copies. The bucket holds a quarter of a second's
- * worth. */
+/* Adds to catchup->tokens, the number of bytes that all sessions together may send now, at the rate of
+ * rate_of_copies. At most a quarter of a second's worth can accumulate, which limits bursts. */
 static void refill_tokens(struct node *node)
 {
     struct catchup *catchup = node->catchup;
     uint64_t rate = rate_of_copies(node);
     uint64_t passed_ms = node->now_ms - catchup->refilled_ms;
     catchup->refilled_ms = node->now_ms;
-    int64_t most = (int64_t)(rate / 4) + 1;
+    int64_t tokens_max = (int64_t)(rate / 4) + 1;
 
+    /* Count at most one second: that fills the bucket anyway, and refilled_ms is 0 at the first call. */
     passed_ms = MIN(passed_ms, 1000);
     catchup->tokens += (int64_t)(rate * passed_ms / 1000);
-    catchup->tokens = MIN(catchup->tokens, most);
+    catchup->tokens = MIN(catchup->tokens, tokens_max);
 }
 
 void sender_tick(struct node *node)
@@ -725,7 +768,7 @@ void sender_tick(struct node *node)
         else if (node->now_ms - session->started_ms > NODE_CATCHUP_PIN_MS)
             session_fail(session, ERR_TIMEOUT, "it took too long: it keeps the log from being compacted");
         else
-            session_pump(session);
+            start_next_chunk(session);
     }
 }
 
@@ -759,8 +802,9 @@ raft_index sender_pin(const struct group *group)
         pin = MIN(at, pin);
     }
 
+    /* The log is also kept for a while after a session has succeeded, because the peer needs those entries next. */
     const struct slot_catchup *catchup = catchup_of(group);
-    bool is_kept = catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms; /* see session_succeed */
+    bool is_kept = catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms;
     if (is_kept)
         pin = MIN(pin, catchup->kept_from);
     return pin;
@@ -785,6 +829,8 @@ void sender_get_progress(const struct group *group, struct node_replica *ret)
     uint64_t passed_ms = group->node->now_ms - session->started_ms;
     ret->transfer_bytes = session->bytes;
     ret->transfer_rows = session->rows;
+
+    /* The total is only an estimate, which the sent bytes may exceed. The remaining time assumes the speed so far. */
     ret->transfer_total_bytes = MAX(total, session->bytes);
     if (session->bytes > 0)
         ret->transfer_eta_ms = (ret->transfer_total_bytes - session->bytes) * passed_ms / session->bytes;

@@ -24,10 +24,10 @@ struct receiver {
     struct buf cursor; /* where chunk `written` begins */
     uint64_t rows, bytes;
     uint64_t started_ms, fetched_ms;
-    uint64_t progress_ms;     /* time of the last progress */
-    uint32_t ops;             /* tasks for the disk thread (struct sink_op) that are queued or running */
-    struct store_batch *last; /* owned: the final batch, written before the Raft core's next writes */
-    bool has_end;             /* the sender has sent everything; end is valid */
+    uint64_t progress_ms;            /* time of the last progress */
+    uint32_t ops;                    /* tasks for the disk thread (struct sink_op) that are queued or running */
+    struct store_batch *final_batch; /* owned: the last rows, written before the Raft core's next writes */
+    bool has_end;                    /* the sender has sent everything; end is valid */
     struct chunk_end end;
     uint32_t damaged; /* consecutive chunks that could not be written */
 };
@@ -70,17 +70,21 @@ static inline struct slot_catchup *catchup_of(const struct group *group)
     return &group->node->catchup->slots[group->slot];
 }
 
-/* Sends an INSTALL frame, which may be lost. The receiver also uses this function, to request chunks (FETCH). */
+/* Sends a chunk in an INSTALL frame, which may be lost. The receiver also uses this function, to request chunks
+ * (FETCH). */
 void sender_send(struct node *node, node_id to, const struct chunk *chunk);
 
-/* Handles a FETCH from a peer. */
+/* Handles a FETCH, a peer's request for chunks. Answers with STOP if there is no such session. */
 void sender_fetch(struct node *node, node_id from, const struct chunk *chunk);
+/* Starts the installs that have waited, if a session has ended since the last call. */
 void sender_run(struct node *node);
+/* Refills the rate limit, ends the sessions that have timed out, and lets the others continue. */
 void sender_tick(struct node *node);
 void sender_free(struct node *node);
 
 /* Handles a chunk from the sender: ROWS, END or STOP. */
 void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
+/* Asks the sender again when nothing has arrived for a while, because chunks were lost or refused. */
 void receiver_tick(struct node *node);
 void receiver_free(struct slot_catchup *catchup);
 
