@@ -11,7 +11,19 @@
  *      one of them match it. Every other replica is quarantined and gets a full install (digest.c). Learners do
  *      not count: they could not serve in place of the voters that would be quarantined.
  *
- * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok. */
+ * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
+ *     store.
+ *   - digest: a hash of all rows of the slot.
+ *   - learner: a member of the slot that has no vote.
+ *   - diverged, quarantined: the rows of a replica were found to be wrong. It serves no reads until a *full
+ *     install*, in which the leader replaces them by a copy of its own.
+ *   - amnesia: a replica has lost log entries that it had acknowledged.
+ *   - call: an asynchronous request (struct node_call). waiter_finish answers it. The answers of the members are the
+ *     items of a struct node_admin.
+ *   - purge: the removal of deleted messages from the files on disk. It must wait until older snapshots are closed. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -71,10 +83,10 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Sleeps as needed to keep to rate_of_checks. `bytes` is the total that was read so far. In a large store, the check
- * of a slot then takes an hour, so it runs at full speed while a purge waits for its snapshot. Returns false if the
- * check must end. */
-static bool pace(uint64_t bytes, void *arg)
+/* Called by msg_recompute_paced while it reads, with the total of `bytes` so far. Sleeps as needed to keep to
+ * rate_of_checks. At that rate, the check of a slot in a large store takes an hour. So it does not sleep while a
+ * purge waits for the check's snapshot to be closed. Returns false if the check must end. */
+static bool limit_rate(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
     struct node *node = check->group->node;
@@ -83,13 +95,15 @@ static bool pace(uint64_t bytes, void *arg)
     while (!atomic_load(&check->must_end) && !atomic_load(&node->purge_waits) && pace_wait(node, &check->pace))
         continue;
 
+    /* Reset the rate limiter, or the check would sleep afterwards to make up for the fast reads. */
     if (atomic_load(&node->purge_waits))
-        check->pace = (struct pace){0}; /* otherwise it would sleep afterwards to make up for this */
+        check->pace = (struct pace){0};
     return !atomic_load(&check->must_end);
 }
 
-/* Reads all rows of the snapshot, and computes their digest. */
-static void rows_run(struct node_background_job *job)
+/* The background job of a check: reads all rows of the snapshot, and computes their digest. Leaves the result in
+ * check->found and check->err. */
+static void read_rows_run(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     assert(check->snapshot != NULL);
@@ -107,11 +121,12 @@ static void rows_run(struct node_background_job *job)
         store_forget_cached(node->store);
     }
 
-    check->err =
-        msg_recompute_paced(node->msg, check->group->slot, check->snapshot, pace, check, &check->found, &check->why);
+    check->err = msg_recompute_paced(node->msg, check->group->slot, check->snapshot, limit_rate, check, &check->found,
+                                     &check->why);
 }
 
-static void rows_forget(struct node_background_job *job)
+/* Called instead of read_rows_done if the node stops first. Marks the job as ended, so that the check can be freed. */
+static void read_rows_dropped(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     check->is_running = false;
@@ -119,9 +134,10 @@ static void rows_forget(struct node_background_job *job)
 
 /* ---- a replica: loop ------------------------------------------------------------------------- */
 
-/* Ends the call with this replica's result. `reason` says why it is not ok, or is "". */
-static void answer(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
-                   struct hash128 digest, const char *reason)
+/* Answers the call with this replica's result: `checked`, and its `digest` at the log index `index`. `reason` says
+ * why the result is not ok, or is "". */
+static void answer_call(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
+                        struct hash128 digest, const char *reason)
 {
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
@@ -135,10 +151,10 @@ static void answer(struct node *node, struct node_call *call, raft_index index, 
 
 static void answer_unchecked(struct node *node, struct node_call *call, const char *reason)
 {
-    answer(node, call, 0, NODE_UNCHECKED, (struct hash128){0}, reason);
+    answer_call(node, call, /* index */ 0, NODE_UNCHECKED, (struct hash128){0}, reason);
 }
 
-/* Whether a call waits for the digest of the snapshot. */
+/* Whether a call waits for the digest at the log position of the snapshot. */
 static bool is_wanted(const struct replica_check *check)
 {
     for (struct list *item = check->calls.next; item != &check->calls; item = item->next)
@@ -159,8 +175,8 @@ static const char *find_fault(const struct replica_check *check)
     return NULL;
 }
 
-/* Records the result of rows_run, and answers the calls that wait for it. */
-static void rows_done(struct node_background_job *job)
+/* Called on the event loop when read_rows_run has ended. Records its result, and answers the calls that wait for it. */
+static void read_rows_done(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     struct group *group = check->group;
@@ -174,6 +190,7 @@ static void rows_done(struct node_background_job *job)
         return;
     }
 
+    /* A damaged row (ERR_CORRUPT) is a result too. Any other error leaves the replica unchecked. */
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
@@ -197,21 +214,21 @@ static void rows_done(struct node_background_job *job)
         if (!has_result)
             answer_unchecked(node, call, err_slug(check->err));
         else if (fault == NULL)
-            answer(node, call, check->index, NODE_CHECKED_OK, check->digest, "");
+            answer_call(node, call, check->index, NODE_CHECKED_OK, check->digest, "");
         else
-            answer(node, call, check->index, NODE_DIVERGED, check->found.stored, fault);
+            answer_call(node, call, check->index, NODE_DIVERGED, check->found.stored, fault);
     }
 }
 
-/* Reads the snapshot if a call waits for it. */
-static void try_start(struct replica_check *check)
+/* Starts the job that reads the snapshot, once both the snapshot and a call that waits for its digest are there. */
+static void start_reading_if_wanted(struct replica_check *check)
 {
     if (check->is_running || check->snapshot == NULL || !is_wanted(check))
         return;
     check->is_running = true;
     atomic_store(&check->must_end, false);
     check->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = rows_run, .done = rows_done, .forget = rows_forget};
+        .lane = NODE_BACKGROUND_CHECK, .run = read_rows_run, .done = read_rows_done, .forget = read_rows_dropped};
     background_submit(check->group->node, &check->job);
 }
 
@@ -219,8 +236,10 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
 {
     assert(snapshot != NULL && index <= group->applied);
     struct replica_check *check = check_of(group);
+
+    /* The job is reading an earlier snapshot. check_slot_each_second answers the call for the new one with "busy". */
     if (check->is_running) {
-        store_snapshot_free(group->node->store, snapshot); /* its call will be answered "busy" */
+        store_snapshot_free(group->node->store, snapshot);
         return;
     }
 
@@ -229,7 +248,7 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
     check->index = index;
     check->term = term;
     check->since_ms = group->node->now_ms;
-    try_start(check);
+    start_reading_if_wanted(check);
 }
 
 /* Returns the reason why this replica cannot be checked, or NULL if it can. */
@@ -253,19 +272,20 @@ static void check_replica(struct group *group, struct node_call *call)
         answer_unchecked(node, call, reason);
         return;
     }
+
+    /* A replica that is already known to be wrong need not read its rows. */
     if (atomic_load(&group->is_diverged)) {
-        answer(node, call, 0, NODE_DIVERGED, (struct hash128){0}, "quarantined");
+        answer_call(node, call, /* index */ 0, NODE_DIVERGED, (struct hash128){0}, "quarantined");
         return;
     }
 
     call->priv.stage = WAITER_PENDING;
     call->priv.asked_ms = node->now_ms;
     list_append(&check->calls, &call->priv.link);
-    try_start(check);
+    start_reading_if_wanted(check);
 }
 
-/* Drops a snapshot that no call has asked for in time, and answers the calls whose snapshot will never be taken. */
-void check_slot_second(struct group *group)
+void check_slot_each_second(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
     if (check == NULL)
@@ -280,6 +300,7 @@ void check_slot_second(struct group *group)
     if (is_unused && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
 
+    /* Answer the calls that have no snapshot, if they cannot get one any more or have waited too long. */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         bool has_snapshot = check->snapshot != NULL && call->check.index == check->index;
@@ -305,7 +326,7 @@ bool check_disagrees(const struct group *group, raft_index index, struct hash128
     return !check->is_intact || !hash128_is_equal(check->digest, digest);
 }
 
-void check_slot_forget(struct group *group)
+void check_slot_discard_result(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
     if (check != NULL)
@@ -339,19 +360,20 @@ void check_slot_free(struct group *group)
 /* Whether a majority of the voters has reported this digest. */
 static bool has_majority(const struct group *group, const struct node_admin *admin, struct hash128 digest)
 {
-    uint32_t voters = 0, holders = 0;
+    uint32_t voters = 0, agreeing = 0;
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
         if (raft_is_voter(group->raft, item->node)) {
             voters++;
-            holders += item->checked != NODE_UNCHECKED && hash128_is_equal(item->digest, digest);
+            agreeing += item->checked != NODE_UNCHECKED && hash128_is_equal(item->digest, digest);
         }
     }
-    return holders * 2 > voters;
+    return agreeing * 2 > voters;
 }
 
-/* Finds the digest that a majority of the voters reported and that the rows of one of them match. */
-static bool find_right(const struct group *group, const struct node_admin *admin, struct hash128 *ret)
+/* Finds the right digest: a majority of the voters has reported it, and the rows of at least one of them match it.
+ * Returns false if there is none. */
+static bool find_right_digest(const struct group *group, const struct node_admin *admin, struct hash128 *ret)
 {
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
@@ -364,7 +386,7 @@ static bool find_right(const struct group *group, const struct node_admin *admin
     return false;
 }
 
-static bool has_one(const struct node_admin *admin, enum node_checked checked)
+static bool any_member_is(const struct node_admin *admin, enum node_checked checked)
 {
     for (uint32_t i = 0; i < admin->items_count; i++)
         if (admin->items[i].checked == checked)
@@ -372,7 +394,7 @@ static bool has_one(const struct node_admin *admin, enum node_checked checked)
     return false;
 }
 
-/* Whether two intact replicas have different digests. */
+/* Whether two replicas have different digests, although the rows of each match its own. */
 static bool is_split(const struct node_admin *admin)
 {
     const struct node_admin_item *first = NULL;
@@ -393,34 +415,37 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason);
 }
 
-/* Sets the result of each member by comparing all answers. Returns false if no digest is right. */
-static bool compare(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
+/* Compares the members' answers, and sets *ret_right to the right digest. Intact members with another digest become
+ * diverged. Returns false if no digest is right. Intact members then become diverged if their digests differ, and
+ * otherwise unchecked. */
+static bool judge_answers(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
 {
-    bool is_decided = find_right(group, admin, ret_right);
+    bool has_right_digest = find_right_digest(group, admin, ret_right);
     bool was_split = is_split(admin);
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
         if (item->checked != NODE_CHECKED_OK)
             continue;
-        if (is_decided && !hash128_is_equal(item->digest, *ret_right))
+        if (has_right_digest && !hash128_is_equal(item->digest, *ret_right))
             set_result(item, NODE_DIVERGED, "digest differs from a majority's");
-        else if (!is_decided)
+        else if (!has_right_digest)
             set_result(item, was_split ? NODE_DIVERGED : NODE_UNCHECKED, "no_majority");
     }
-    return is_decided;
+    return has_right_digest;
 }
 
-/* Compares the answers and quarantines wrong replicas. Called when every member has answered or failed. */
-static void all_answered(struct group *group, struct node_call *call, struct node_admin *admin)
+/* Called on the leader when every member has answered or failed. Compares the answers, quarantines the wrong
+ * replicas, and answers the call with the result of each member. */
+static void on_all_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct node *node = group->node;
     struct hash128 right = {0};
-    bool is_decided = compare(group, admin, &right);
-    bool has_diverged = has_one(admin, NODE_DIVERGED);
-    bool has_unchecked = has_one(admin, NODE_UNCHECKED);
+    bool has_right_digest = judge_answers(group, admin, &right);
+    bool has_diverged = any_member_is(admin, NODE_DIVERGED);
+    bool has_unchecked = any_member_is(admin, NODE_UNCHECKED);
     call->admin = admin;
-    if (has_diverged && is_decided && group->role != RAFT_LEADER) {
-        /* Only a leader can order installs, so the job must retry with the new leader. */
+    if (has_diverged && has_right_digest && group->role != RAFT_LEADER) {
+        /* Only a leader can order the repairs, so the caller must retry with the new leader. */
         waiter_finish(node, call, ERR_NO_LEADER, "the leader changed while the slot was checked");
         return;
     }
@@ -429,7 +454,7 @@ static void all_answered(struct group *group, struct node_call *call, struct nod
     STAT_ADD(node, checks_unchecked_total, !has_diverged && has_unchecked);
     STAT_ADD(node, checks_ok_total, !has_diverged && !has_unchecked);
 
-    for (uint32_t i = 0; i < admin->items_count && is_decided; i++)
+    for (uint32_t i = 0; i < admin->items_count && has_right_digest; i++)
         if (admin->items[i].checked == NODE_DIVERGED)
             digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);
     waiter_finish(node, call, OK, NULL);
@@ -439,15 +464,17 @@ void check_slot(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* The leader sends a part of the call to each member, itself included. */
+    /* The leader sends a copy of the call, with is_part set, to each member, itself included. */
     if (call->priv.is_part) {
         check_replica(group, call);
         return;
     }
 
+    /* route_to_leader takes over the call unless this node leads the slot. */
     if (route_to_leader(group, call))
         return;
 
+    /* Propose the CHECK command, and ask all members for their digest at its log position. */
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
@@ -458,5 +485,5 @@ void check_slot(struct group *group, struct node_call *call)
 
     call->check.index = pos.index;
     call->check.term = pos.term;
-    fan_out(group, call, all_answered);
+    fan_out(group, call, on_all_answered);
 }

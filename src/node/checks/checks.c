@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview. */
+/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
+ *     store.
+ *   - check: all replicas of a slot read their rows back from disk, and compare a hash of them, the *digest*.
+ *   - repair: the leader replaces the rows of a replica by a copy of its own. That is also called an *install*.
+ *   - diverged: the rows of a replica were found to be wrong.
+ *   - halted: a replica applies no entries, because one of them needs a damaged row.
+ *   - amnesia: a replica has lost log entries that it had acknowledged. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -27,21 +36,24 @@ void checks_free(struct node *node)
 
 void checks_second(struct node *node)
 {
-    damage_second(node);
-    digest_second(node);
+    damage_each_second(node);
+    digest_each_second(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
-        check_slot_second(&node->groups[i]);
+        check_slot_each_second(&node->groups[i]);
 }
 
 void checks_forget(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
-    checks->checked_ms = 0;
+    checks->checked_ms = 0; /* the next damaged row may start a check at once */
+
+    /* A copy does not repair a damaged SST file of RocksDB, so do not ask for the next copy soon (digest.c). */
     if (group->node->has_damaged_table)
         checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
+
     atomic_store(&group->is_damaged, false);
-    digest_forget(group);
-    check_slot_forget(group);
+    digest_discard_states(group);
+    check_slot_discard_result(group);
 }
 
 /* Whether the replica has wrong rows, an unfinished copy, or a log that has lost entries. */
@@ -76,6 +88,8 @@ void checks_get_overdue(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         struct slot_checks *checks = checks_of(group);
+
+        /* Record since when the replica has needed a repair, and report that time. */
         owed_set(&checks->repair, node->now_ms, needs_repair(group) ? repair_blocked_by(group) : NULL);
         overdue_offer_owed(ret, NODE_WORK_REPAIR, (int32_t)i, &checks->repair, node->now_ms);
     }

@@ -20,7 +20,9 @@ struct store_snapshot;
 
 struct checks *checks_new(uint32_t slots);
 void checks_free(struct node *node); /* no call or background job may be pending */
+/* Runs the work that is due once a second. */
 void checks_second(struct node *node);
+/* Adds to the metrics in *ret how long replicas have waited for a repair. */
 void checks_get_overdue(const struct node *node, struct node_metrics *ret);
 void checks_end(struct node *node); /* at shutdown: asks running checks to end */
 /* Discards all digests and check results of the replica. Call it when the slot's rows have been replaced. */
@@ -29,10 +31,10 @@ void checks_forget(struct group *group);
 /* ---- digests --------------------------------------------------------------------------------- */
 /* Records the index and digest that this replica has reached by applying entries. */
 void digest_applied(struct group *group, const struct row_applied *state);
-/* Returns the last index of [from, to] to apply in one batch. The batch ends early at an index whose digest is
- * needed for a comparison, so that digest_applied sees it. */
+/* Given the log entries [from, to] that are ready to be applied, returns the last one to apply in one batch. The
+ * batch ends early at an index whose digest is needed for a comparison, so that digest_applied sees it. */
 raft_index digest_pause(const struct group *group, raft_index from, raft_index to);
-/* Handles a DIGESTS frame from a peer. */
+/* Handles the questions, answers and verdicts in a DIGESTS frame from a peer. */
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count);
 /* Notes that an install to the peer has begun, so that the peer's answer to the current digest comparison is
  * ignored. */
@@ -41,12 +43,14 @@ void digest_note_install(struct group *group, node_id peer);
 enum node_checked digest_checked(const struct group *group, node_id peer, raft_index *ret_index);
 
 /* ---- checks ---------------------------------------------------------------------------------- */
-void check_slot(struct group *group, struct node_call *call); /* NODE_CALL_CHECK */
+/* Handles NODE_CALL_CHECK: a request to check the slot, or the leader's request for this replica's digest. */
+void check_slot(struct group *group, struct node_call *call);
 /* Called when a CHECK entry has been applied. Takes ownership of snapshot, which is the state after that entry. */
 void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot);
 
 /* ---- damaged rows ---------------------------------------------------------------------------- */
-void damage_run(struct node *node); /* each turn: starts a check of the slots in which a read has found damage */
+/* Starts a check of the slots in which a read has found a damaged row. Call it in each turn of the event loop. */
+void damage_run(struct node *node);
 /* Stops the replica because a committed entry needs a damaged row; text names the row. The replica applies nothing
  * more until an install has replaced its rows. */
 void damage_stops_apply(struct group *group, const char *text);

@@ -14,9 +14,19 @@
  * transfers its leadership before the check, because with a damaged row it cannot send a complete install. If a
  * majority of the replicas needed an install, not even the CHECK command could be committed.
  *
- * If an SST file of RocksDB is damaged (watch_tables), no install can repair it. So the node starts no checks, and
+ * If an SST file of RocksDB is damaged (watch_sst_files), no install can repair it. So the node starts no checks, and
  * raises an alarm that asks the operator to replace the node. Until then the node votes and applies entries as before,
- * but leaves leading and reading to the others. */
+ * but leaves leading and reading to the others.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
+ *     store.
+ *   - check: all replicas of a slot read their rows back from disk, and compare a hash of them (check_slot.c).
+ *   - full install: the leader replaces the rows of a replica by a copy of its own.
+ *   - quarantined, diverged: the rows of a replica are known to be wrong. It serves no reads until a full install.
+ *   - halted: a replica applies no entries, because one of them needs a damaged row. A replica that is both halted
+ *     and quarantined is in the state REPLICA_DAMAGED.
+ *   - amnesia: a replica has lost log entries that it had acknowledged. It does not vote. */
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
@@ -25,16 +35,18 @@
 #include "node/limits.h"
 #include "sys/log.h"
 
-/* Whether the slot was checked recently. A check reads the whole slot, so repeats are delayed. */
-static bool was_checked(const struct group *group)
+/* Whether the delay after the slot's last check for a damaged row is still running. A check reads the whole slot, so
+ * it must not be repeated often. */
+static bool was_checked_recently(const struct group *group)
 {
     const struct slot_checks *checks = checks_of(group);
     return checks->checked_ms != 0 && group->node->now_ms - checks->checked_ms < checks->wait_ms;
 }
 
-/* Tries to transfer leadership before a check, and returns true while a transfer is in progress. A transfer can
- * fail, so it is retried as long as the check cannot start: another check may keep it waiting for hours. */
-static bool hand_over(struct group *group)
+/* If this node leads the slot, tries to transfer its leadership before a check. Returns true while a transfer is in
+ * progress. A transfer can fail, so it is retried every NODE_RECHECK_MS as long as the check cannot start: another
+ * check may keep it waiting for hours. */
+static bool transfer_leadership(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
     if (group->role != RAFT_LEADER)
@@ -57,8 +69,8 @@ static bool hand_over(struct group *group)
     return true;
 }
 
-/* Notes that a check starts, and how long to wait for the next one. */
-static void note_check(struct group *group, const char *job)
+/* Records and logs that a check starts, as the job with the id `job`. Sets how long to wait before the next check. */
+static void note_check_started(struct group *group, const char *job)
 {
     struct slot_checks *checks = checks_of(group);
     uint64_t now_ms = group->node->now_ms;
@@ -92,36 +104,38 @@ static void check_if_damaged(struct group *group)
     if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed))
         return;
 
-    if (can_check_help(group) && !was_checked(group)) {
+    if (can_check_help(group) && !was_checked_recently(group)) {
         char job[NODE_JOB_ID_BYTES];
-        if (hand_over(group) || node_start_check(node, group->slot, job, NULL) != OK)
+        if (transfer_leadership(group) || node_start_check(node, group->slot, job, /* why */ NULL) != OK)
             return; /* retried in a second */
-        note_check(group, job);
+        note_check_started(group, job);
     }
 
+    /* The report is handled. The next read of the damaged row sets is_damaged again. */
     atomic_store(&group->is_damaged, false);
     checks->hand_over_ms = 0;
 }
 
-/* Copies the store's flag for a damaged SST file to the node, and raises the alarm. The store sets that flag whichever
- * thread finds the damage. */
-static void watch_tables(struct node *node)
+/* Copies the store's flag for a damaged SST file to the node, and raises the alarm when it becomes set. The store
+ * sets that flag whichever thread finds the damage. */
+static void watch_sst_files(struct node *node)
 {
     bool is_damaged = store_has_damage(node->store);
     if (is_damaged == node->has_damaged_table)
         return;
 
     atomic_store(&node->has_damaged_table, is_damaged);
-    disk_report(node);
+    disk_report(node); /* tells the Raft groups whether this node may still lead */
     if (is_damaged) {
         alarm_raise(node, NODE_ALARM_CORRUPT, ALARM_DAMAGED_TABLE);
         log_error("node", ALARM_DAMAGED_TABLE, "node=%" PRIu64, node->options.id);
     }
 }
 
+/* Reacts to the damage that any thread has reported, in an SST file or in a row of a slot. */
 static void scan_for_damage(struct node *node)
 {
-    watch_tables(node);
+    watch_sst_files(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         check_if_damaged(&node->groups[i]);
 }
@@ -129,13 +143,15 @@ static void scan_for_damage(struct node *node)
 /* Proposes an empty entry if a peer in amnesia needs a longer log. Such a peer has lost entries that it had
  * acknowledged, and votes again only when its log is as long as before. If the lost entries were never committed,
  * the leader's log is shorter than that, and would never grow in an idle slot. */
-static void lengthen_log(struct group *group)
+static void lengthen_log_for_amnesia(struct group *group)
 {
     if (group->role != RAFT_LEADER || group->commit != group->last.index)
         return;
 
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* Look for a peer that is still in amnesia, although it has the leader's whole log. */
     bool is_needed = false;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
@@ -144,7 +160,7 @@ static void lengthen_log(struct group *group)
 
     struct raft_entry entry = {.kind = RAFT_ENTRY_EMPTY};
     struct raft_pos pos;
-    if (is_needed && raft_propose(group->raft, &entry, 1, &pos) == OK) /* on failure, retried in a second */
+    if (is_needed && raft_propose(group->raft, &entry, /* count */ 1, &pos) == OK) /* on failure, retried in a second */
         group_dirty(group);
 }
 
@@ -162,13 +178,15 @@ static void report_lost_log(struct group *group)
                 group->slot);
 }
 
-void damage_second(struct node *node)
+void damage_each_second(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        if (group->state == REPLICA_HALTED && !group_is_only_voter(group)) /* now another voter can lead */
+
+        /* A replica that halted as the only voter can be repaired now that another voter can lead. */
+        if (group->state == REPLICA_HALTED && !group_is_only_voter(group))
             digest_quarantine_damaged(group, "a committed entry needs a damaged row");
-        lengthen_log(group);
+        lengthen_log_for_amnesia(group);
         report_lost_log(group);
     }
     scan_for_damage(node);
@@ -176,6 +194,7 @@ void damage_second(struct node *node)
 
 void damage_run(struct node *node)
 {
+    /* Any thread that reads a damaged row sets has_damage, so that the slots need no scan in other turns. */
     if (atomic_load_explicit(&node->has_damage, memory_order_relaxed)) {
         atomic_store(&node->has_damage, false);
         scan_for_damage(node);
@@ -184,7 +203,8 @@ void damage_run(struct node *node)
 
 void damage_stops_apply(struct group *group, const char *text)
 {
-    if (group->state != REPLICA_INSTALLING) /* else the entry was handed to the disk before the install began */
+    /* During an install the state stays: the entry was handed to the disk thread before the install began. */
+    if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_halt(group);
 

@@ -15,7 +15,19 @@
  * count for the majority, because they could not replace a quarantined leader. While no digest has a majority, the slot
  * refuses appends.
  *
- * A member that does not answer is unchecked, not ok. */
+ * A member that does not answer is unchecked, not ok.
+ *
+ * Terms:
+ *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
+ *     store.
+ *   - digest: a hash of all rows of the slot.
+ *   - learner: a member of the slot that has no vote.
+ *   - install: the leader replaces the rows of a replica by a copy of its own; a *full* install replaces all of
+ *     them.
+ *   - diverged: the rows of a replica were found to be wrong. group->is_diverged stays set until they are repaired.
+ *   - undecided: the digests of a slot differ, and none has a majority.
+ *   - verdict: the leader's message to a member that its digest is wrong. The field wire_digest.verdict also tells
+ *     questions and answers apart. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -39,7 +51,7 @@ struct answer {
     raft_index index;          /* log index of the last answer */
     bool was_behind;           /* the member was down or far behind, and has not caught up yet */
     bool had_install;          /* an install is part of the member's current catch-up */
-    bool is_replaced;          /* an install began in this round, so an answer may describe the old rows */
+    bool is_being_replaced;    /* an install began in this round, so an answer may describe the old rows */
 };
 
 /* The last states (log index and digest) that this replica has reached by applying entries. */
@@ -76,6 +88,7 @@ static struct comparison *comparison_of(struct group *group)
     return checks->comparison;
 }
 
+/* Adds a state to the ring. If the ring is full, it replaces the oldest state. */
 static void ring_add(struct digest_ring *ring, const struct row_applied *state)
 {
     ring->states[ring->at] = *state;
@@ -99,28 +112,32 @@ static const struct row_applied *find_state(const struct comparison *comparison,
     return state == NULL ? ring_find(&comparison->strides, index) : state;
 }
 
-static void send(struct node *node, node_id to, const struct wire_digest *digests, uint32_t count)
+/* Sends questions, answers or verdicts to another node in one frame, which may be lost. */
+static void send_digests(struct node *node, node_id to, const struct wire_digest *digests, uint32_t count)
 {
     struct buf frame = BUF_INIT;
     digest_encode(&frame, digests, count);
+
+    /* digest_encode writes a frame header, but send_frame adds its own. */
     struct bytes body = bytes_of(frame.data + FRAME_HEADER_BYTES, frame.len - FRAME_HEADER_BYTES);
     if (!node->world.send_frame(node->world.arg, to, FRAME_DIGESTS, body))
         STAT_ADD(node, packets_dropped_total, 1); /* the next round asks again */
     buf_done(&frame);
 }
 
-/* Answers the leader's question with this replica's state `own` at that index. NULL answers "unknown". */
+/* Answers the leader's question with `local`, this replica's state at the index of the question. If `local` is NULL,
+ * the answer is "unknown". */
 static void send_answer(struct group *group, node_id to, const struct wire_digest *question,
-                        const struct row_applied *own)
+                        const struct row_applied *local)
 {
     struct wire_digest answer = {.slot = group->slot, .index = question->index};
-    if (own == NULL) {
+    if (local == NULL) {
         answer.verdict = DIGEST_UNKNOWN;
     } else {
-        answer.digest = own->digest;
-        answer.verdict = hash128_is_equal(own->digest, question->digest) ? DIGEST_EQUAL : DIGEST_DIFFERENT;
+        answer.digest = local->digest;
+        answer.verdict = hash128_is_equal(local->digest, question->digest) ? DIGEST_EQUAL : DIGEST_DIFFERENT;
     }
-    send(group->node, to, &answer, 1);
+    send_digests(group->node, to, &answer, 1);
 }
 
 /* ---- every replica records its states -------------------------------------------------------- */
@@ -157,7 +174,7 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     return pause;
 }
 
-void digest_forget(struct group *group)
+void digest_discard_states(struct group *group)
 {
     struct comparison *comparison = checks_of(group)->comparison;
     if (comparison != NULL) {
@@ -168,6 +185,7 @@ void digest_forget(struct group *group)
 
 /* ---- the leader begins a round --------------------------------------------------------------- */
 
+/* Returns the leader's record of the member `peer`, which may not have answered yet. NULL if there is no record. */
 static struct answer *find_answer(struct comparison *comparison, node_id peer)
 {
     for (uint32_t i = 0; i < comparison->answers_count; i++)
@@ -181,10 +199,11 @@ void digest_note_install(struct group *group, node_id peer)
     struct comparison *comparison = checks_of(group)->comparison;
     struct answer *answer = comparison == NULL ? NULL : find_answer(comparison, peer);
     if (answer != NULL)
-        answer->had_install = answer->is_replaced = true;
+        answer->had_install = answer->is_being_replaced = true;
 }
 
-/* Updates the metric of catch-ups when a member that was behind has caught up from the log alone. */
+/* Follows, once in each round, whether a member is behind the leader's `last` log index. When it has caught up again
+ * without an install, counts and logs that as a catch-up by log. catchup/sender.c counts the other catch-ups. */
 static void count_catchup_by_log(struct group *group, struct answer *answer, const struct raft_progress_status *peer,
                                  raft_index last)
 {
@@ -194,7 +213,7 @@ static void count_catchup_by_log(struct group *group, struct answer *answer, con
     if (misses_entries || lag > node->options.replica_lag_threshold)
         answer->was_behind = true;
 
-    /* A member that is up to date begins its next catch-up without an install. */
+    /* The member is not behind, so an earlier install must not count for its next catch-up. */
     if (!answer->was_behind && lag == 0)
         answer->had_install = false;
 
@@ -210,8 +229,9 @@ static void count_catchup_by_log(struct group *group, struct answer *answer, con
     answer->was_behind = answer->had_install = false;
 }
 
-/* Rebuilds `answers` for a new round from the current members, keeping what is known about each. */
-static void begin_answers(struct group *group, const struct raft_status *status)
+/* Rebuilds the leader's records (comparison->answers) for a new round from the slot's current members. Keeps the
+ * last result of each member, but clears its answer. */
+static void reset_answers(struct group *group, const struct raft_status *status)
 {
     struct comparison *comparison = comparison_of(group);
     struct answer members[RAFT_MEMBERS_MAX * 2];
@@ -222,8 +242,11 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         struct answer *answer = &members[count++];
 
         answer->is_voter = raft_is_voter(group->raft, answer->peer);
-        answer->has_answered = answer->is_repair_ordered = answer->is_replaced = false;
+        answer->has_answered = answer->is_repair_ordered = answer->is_being_replaced = false;
         count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
+
+        /* The last result expires if the member is down, receives an install, or has not answered for several
+         * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
         answer->silent++;
         if (answer->silent > NODE_DIGEST_ROUNDS || is_away)
@@ -240,16 +263,16 @@ static void begin_answers(struct group *group, const struct raft_status *status)
 static bool has_majority(const struct comparison *comparison, struct hash128 digest)
 {
     uint32_t voters = comparison->is_voter;
-    uint32_t holders = comparison->is_voter && hash128_is_equal(comparison->sent.digest, digest);
+    uint32_t agreeing = comparison->is_voter && hash128_is_equal(comparison->sent.digest, digest);
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
         const struct answer *answer = &comparison->answers[i];
         voters += answer->is_voter;
-        holders += answer->is_voter && answer->has_answered && hash128_is_equal(answer->digest, digest);
+        agreeing += answer->is_voter && answer->has_answered && hash128_is_equal(answer->digest, digest);
     }
-    return holders * 2 > voters;
+    return agreeing * 2 > voters;
 }
 
-/* Finds the digest that a majority of the voters has. */
+/* Sets *ret to the digest that a majority of the voters has in the current round. Returns false if there is none. */
 static bool find_majority(const struct comparison *comparison, struct hash128 *ret)
 {
     if (has_majority(comparison, comparison->sent.digest)) {
@@ -266,7 +289,8 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
     return false;
 }
 
-/* Ends the round: if digests differ and none has a majority, the slot refuses appends until one has. */
+/* Called at the end of a round. If digests differ and none has a majority, marks the slot as undecided, so that it
+ * refuses appends until judge_round finds a majority. */
 static void detect_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
@@ -300,8 +324,8 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     struct comparison *comparison = comparison_of(group);
     struct raft_status status;
     raft_status(group->raft, &status);
-    struct row_applied own;
-    store_last_applied(node->store, group->slot, &own);
+    struct row_applied local;
+    store_last_applied(node->store, group->slot, &local);
 
     /* Results of an earlier term are out of date. */
     if (comparison->term != status.term) {
@@ -311,35 +335,37 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
         group->is_undecided = false;
     }
 
+    /* End the previous round, and begin the next one. */
     detect_split(group);
-    begin_answers(group, &status);
+    reset_answers(group, &status);
     comparison->term = status.term;
 
-    /* Prefer the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already. Replicas that are
-     * ahead have recorded it, and replicas that are behind will stop at it. */
+    /* Ask about the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already; otherwise
+     * about the last applied index. Replicas that are ahead have recorded such a multiple, and replicas that are
+     * behind will stop at it. */
     const struct digest_ring *strides = &comparison->strides;
     if (strides->count > 0) {
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
         if (newest->index > comparison->sent.index)
-            own = *newest;
+            local = *newest;
     }
 
-    comparison->sent = own;
+    comparison->sent = local;
     comparison->is_quarantined = false;
     *ret = (struct wire_digest){
-        .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = own.index, .digest = own.digest};
+        .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = local.index, .digest = local.digest};
     return true;
 }
 
-void digest_second(struct node *node)
+void digest_each_second(struct node *node)
 {
     struct checks *checks = node->checks;
-    uint32_t most = MIN(node->groups_count, NODE_DIGEST_GROUPS);
-    struct wire_digest *digests = arena_alloc(&node->scratch, most * sizeof(*digests));
+    uint32_t slots_count = MIN(node->groups_count, NODE_DIGEST_GROUPS);
+    struct wire_digest *digests = arena_alloc(&node->scratch, slots_count * sizeof(*digests));
     uint32_t count = 0;
 
     /* The slots take turns. One frame carries all questions of this second. */
-    for (uint32_t i = 0; i < most && !node->is_failed; i++) {
+    for (uint32_t i = 0; i < slots_count && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->digest_at];
         checks->digest_at = (checks->digest_at + 1) % node->groups_count;
         if (begin_round(group, &digests[count]))
@@ -349,12 +375,13 @@ void digest_second(struct node *node)
 
     for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
         if (node->peers[p].member.id != node->options.id)
-            send(node, node->peers[p].member.id, digests, count);
+            send_digests(node, node->peers[p].member.id, digests, count);
 }
 
 /* ---- the leader compares --------------------------------------------------------------------- */
 
-/* Quarantines another member and orders a full install for it. */
+/* Tells another member that its digest at `index` is wrong, so that it quarantines itself, and orders a full install
+ * for it. `right` is the correct digest. */
 static void quarantine_member(struct group *group, struct answer *answer, raft_index index, struct hash128 right)
 {
     assert(group->role == RAFT_LEADER);
@@ -368,29 +395,34 @@ static void quarantine_member(struct group *group, struct answer *answer, raft_i
     }
 
     struct wire_digest verdict = {.slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
-    send(node, answer->peer, &verdict, 1);
-    (void)sender_order(group, answer->peer, NODE_WHY_DIVERGED); /* BUSY: the next round tries again */
+    send_digests(node, answer->peer, &verdict, 1);
+    (void)sender_order(group, answer->peer, NODE_WHY_DIVERGED); /* if refused, the next round tries again */
 }
 
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
-static void quarantine(struct group *group)
+static void quarantine_local_replica(struct group *group)
 {
+    /* Store the quarantine, so that it outlasts a restart. */
     static const uint8_t mark = 1;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
     disk_want_sync(group->node);
+
+    /* Tell the Raft core, which gives up any leadership, and stop the reads. */
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
     if (group->state == REPLICA_NORMAL)
         replica_enter(group, REPLICA_QUARANTINED);
     else if (group->state == REPLICA_HALTED)
         replica_enter(group, REPLICA_DAMAGED);
+
+    /* End the installs that this replica sends, because they would copy wrong rows. */
     sender_check(group);
     group_dirty(group);
     group_touch(group);
 }
 
 /* Quarantines the leader's own replica, whose digest at `index` differs from the majority's. */
-static void quarantine_self(struct group *group, raft_index index)
+static void quarantine_as_leader(struct group *group, raft_index index)
 {
     assert(group->role == RAFT_LEADER);
     log_error("node", "this replica has diverged from the majority: handing its leadership to another node",
@@ -398,7 +430,7 @@ static void quarantine_self(struct group *group, raft_index index)
     comparison_of(group)->self_checked = NODE_DIVERGED;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
                 "slot %u: this replica led and differs from a majority at index %" PRIu64, group->slot, index);
-    quarantine(group);
+    quarantine_local_replica(group);
 }
 
 void digest_quarantine_damaged(struct group *group, const char *detail)
@@ -411,24 +443,27 @@ void digest_quarantine_damaged(struct group *group, const char *detail)
     alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica has damaged rows and waits for a full copy",
                 group->slot);
     comparison_of(group)->self_checked = NODE_DIVERGED;
-    quarantine(group);
+    quarantine_local_replica(group);
 }
 
 void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right)
 {
+    /* A node that has just become leader has no record of the member yet. Beginning a round creates the records; its
+     * question is not sent. */
     struct answer *answer = find_answer(comparison_of(group), member);
     struct wire_digest unused;
-    if (answer == NULL && begin_round(group, &unused)) /* this node has just become leader */
+    if (answer == NULL && begin_round(group, &unused))
         answer = find_answer(comparison_of(group), member);
 
     if (member == group->node->options.id)
-        quarantine_self(group, index);
+        quarantine_as_leader(group, index);
     else if (answer != NULL) /* NULL: the member has left the slot */
         quarantine_member(group, answer, index, right);
 }
 
-/* Judges the round with the answers so far, once a digest has a majority. Quarantines the replicas that differ. */
-static void compare(struct group *group)
+/* Judges the round with the answers so far, once a digest has a majority. Records the result of each replica that
+ * has answered, and quarantines those that differ. Called after each answer. */
+static void judge_round(struct group *group)
 {
     struct comparison *comparison = comparison_of(group);
     struct hash128 right = {0};
@@ -441,7 +476,7 @@ static void compare(struct group *group)
     if (!hash128_is_equal(comparison->sent.digest, right)) {
         if (!comparison->is_quarantined) {
             comparison->is_quarantined = true;
-            quarantine_self(group, comparison->sent.index);
+            quarantine_as_leader(group, comparison->sent.index);
         }
         return;
     }
@@ -460,15 +495,15 @@ static void compare(struct group *group)
 }
 
 /* Returns the bitwise complement. A quarantined replica answers with the complement of the leader's digest, so that
- * the leader recognizes it. */
+ * the leader can tell its answer from a real digest. */
 static struct hash128 inverse_of(struct hash128 digest)
 {
     return (struct hash128){~digest.low, ~digest.high};
 }
 
-/* Handles the answer of a replica that is already quarantined, and returns false for any other answer. Such an
- * answer counts for no digest. The install is ordered without a majority, because members may have left since the
- * quarantine. */
+/* If `digest` is the answer of a replica that is already quarantined (see inverse_of), orders a full install for it
+ * and returns true. Such an answer counts for no digest. The install is ordered without a majority, because members
+ * may have left since the quarantine. Returns false for any other answer. */
 static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
 {
     const struct row_applied *sent = &comparison_of(group)->sent;
@@ -484,7 +519,7 @@ static bool receive_quarantined(struct group *group, struct answer *answer, cons
     return true;
 }
 
-/* Records a follower's answer to the question of the current round. */
+/* Records a follower's answer to the question of the current round, and judges the round again. */
 static void receive_answer(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct node *node = group->node;
@@ -493,7 +528,9 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     bool still_leads = group->role == RAFT_LEADER && comparison->term == raft_current_term(group->raft);
     if (!still_leads || digest->index != comparison->sent.index)
         return; /* it answers an earlier comparison */
-    if (answer == NULL || answer->has_answered || answer->is_replaced)
+
+    /* Ignore a node that is no member, a second answer, and an answer that may describe rows from before an install. */
+    if (answer == NULL || answer->has_answered || answer->is_being_replaced)
         return;
 
     if (digest->verdict == DIGEST_UNKNOWN) {
@@ -510,7 +547,7 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     answer->digest = is_equal ? comparison->sent.digest : digest->digest;
     answer->index = digest->index;
     answer->silent = 0;
-    compare(group);
+    judge_round(group);
     group_touch(group);
 }
 
@@ -521,8 +558,10 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 static void receive_verdict(struct group *group, node_id from, const struct wire_digest *digest)
 {
     const struct comparison *comparison = checks_of(group)->comparison;
-    const struct row_applied *own = comparison == NULL ? NULL : find_state(comparison, digest->index);
-    bool has_other_digest = own != NULL && !hash128_is_equal(own->digest, digest->digest);
+    const struct row_applied *local = comparison == NULL ? NULL : find_state(comparison, digest->index);
+    bool has_other_digest = local != NULL && !hash128_is_equal(local->digest, digest->digest);
+
+    /* The replica's own records are its digest at that index, or its last check of all rows (check_slot.c). */
     bool is_confirmed = has_other_digest || check_disagrees(group, digest->index, digest->digest);
     if (group->leader != from || !is_confirmed)
         return;
@@ -537,19 +576,20 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
         alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica differs from a majority at index %" PRIu64,
                     group->slot, digest->index);
     }
-    quarantine(group);
+    quarantine_local_replica(group);
 }
 
 /* Answers the leader's question about this replica's digest at a log index. */
 static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct comparison *comparison = comparison_of(group);
-    /* A full copy does not repair a damaged SST file. So delay the next copy, or the replica would be copied
+    /* Answer "unknown" to a node that is not the leader, during an install, and while the next copy is delayed. A
+     * full copy does not repair a damaged SST file of RocksDB, so without that delay the replica would be copied
      * endlessly. */
     bool defers_copy =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
     if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
-        send_answer(group, from, digest, NULL);
+        send_answer(group, from, digest, /* local: unknown */ NULL);
         return;
     }
 
@@ -561,25 +601,26 @@ static void receive_question(struct group *group, node_id from, const struct wir
         return;
     }
 
-    const struct row_applied *own = find_state(comparison, digest->index);
+    const struct row_applied *local = find_state(comparison, digest->index);
     struct row_applied stored;
     store_last_applied(group->node->store, group->slot, &stored);
 
-    /* The ring lacks the current state if that was reached before a restart, or by an install. */
-    if (own == NULL && digest->index == group->applied && stored.index == digest->index) {
+    /* The current state is not recorded yet if it was reached before a restart, or by an install. Take it from the
+     * store. */
+    if (local == NULL && digest->index == group->applied && stored.index == digest->index) {
         digest_applied(group, &stored);
-        own = &stored;
+        local = &stored;
     }
 
-    /* The index is not yet handed to the disk thread, so a batch can end there (digest_pause). digest_applied then
-     * answers. */
-    if (own == NULL && digest->index > group->applying) {
+    /* The entry at that index is not yet handed to the disk thread, so a batch can still end there (digest_pause).
+     * Keep the question; digest_applied answers it then. */
+    if (local == NULL && digest->index > group->applying) {
         comparison->pending = *digest;
         comparison->pending_from = from;
         return;
     }
 
-    send_answer(group, from, digest, own);
+    send_answer(group, from, digest, local);
 }
 
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)

@@ -33,16 +33,24 @@ static inline struct slot_checks *checks_of(const struct group *group)
     return &group->node->checks->slots[group->slot];
 }
 
-void check_slot_second(struct group *group);
-void check_slot_forget(struct group *group);
+/* Drops a snapshot that no call has asked for in time, and answers the calls whose snapshot will never be taken.
+ * Called once a second. */
+void check_slot_each_second(struct group *group);
+/* Discards the result of the replica's last check, because the slot's rows have been replaced. */
+void check_slot_discard_result(struct group *group);
 void check_slot_free(struct group *group);
 /* Whether this replica's last check was at `index`, and found damaged rows or a digest other than `digest`. */
 bool check_disagrees(const struct group *group, raft_index index, struct hash128 digest);
 
-void damage_second(struct node *node);
+/* Looks for damage and lost log entries in all slots, and starts what can repair them. Called once a second. */
+void damage_each_second(struct node *node);
 
-void digest_second(struct node *node);
-void digest_forget(struct group *group);
+/* Begins a round of comparison for those of the next NODE_DIGEST_GROUPS slots that this node leads. Called once a
+ * second. */
+void digest_each_second(struct node *node);
+/* Discards the replica's recorded digests and the leader's open question, because the slot's rows have been
+ * replaced. */
+void digest_discard_states(struct group *group);
 /* Quarantines a member that a check has found wrong, so that it gets a full install. `right` is the majority's
  * digest at `index`. */
 void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right);
